@@ -26,6 +26,7 @@ from testbed.kube import build
 
 from . import (
     machine,
+    outage_comparison,
     outage_fleet,
     outage_floor,
     outage_goodput,
@@ -34,12 +35,13 @@ from . import (
     pages,
     render,
 )
+from .outage_comparison_report import COMPARISON, WITH_NODE_AGENTS
 from .outage_floor_report import FLOOR_SCENARIOS
 from .outage_report import CALM_SECONDS, STRESS, summarize
 from .outage_scenarios import FLEET_SCENARIOS, GOODPUT_SCENARIOS, SCENARIOS, Scenario, Stage
 from .results import Results
 
-_NAMES = (*SCENARIOS, *GOODPUT_SCENARIOS, *FLEET_SCENARIOS, *FLOOR_SCENARIOS, STRESS)
+_NAMES = (*SCENARIOS, COMPARISON, *GOODPUT_SCENARIOS, *FLEET_SCENARIOS, *FLOOR_SCENARIOS, STRESS)
 _BEFORE_SECONDS = 3.0
 
 
@@ -91,6 +93,8 @@ def _measure(
                 run = partial(_run, clusters, SCENARIOS[name], options.seconds)
                 with results.attempting(name):
                     results.measure(name, about, run)
+    if COMPARISON in options.scenario:
+        outage_comparison.measure(clusters, options.repetitions, results, about)
     for name, scenario in GOODPUT_SCENARIOS.items():
         if name in options.scenario:
             run = partial(outage_goodput.run, clusters, scenario)
@@ -143,7 +147,10 @@ def main() -> int:
     except build.BuildError as error:
         sys.stderr.write(f"{error}\n")
         return 2
-    selected = {name: runs for name, runs in results.runs.items() if name in options.scenario}
+    shown = set(options.scenario)
+    if COMPARISON in shown:
+        shown.add(WITH_NODE_AGENTS)
+    selected = {name: runs for name, runs in results.runs.items() if name in shown}
     cells = list(outage_report.cells(selected))
     print(render.text(cells))
     pages.update(options.out)

@@ -12,7 +12,7 @@ from typing import Any
 from testbed.install.load import FAILED
 from testbed.install.traffic import Request
 
-from . import outage_floor_report, outage_goodput_report, plots
+from . import outage_comparison_report, outage_floor_report, outage_goodput_report, plots
 from .outage_scenarios import (
     FLEET_SCENARIOS,
     GOODPUT_SCENARIOS,
@@ -174,6 +174,7 @@ def cells(runs: Runs) -> Iterator[Cell]:
             table = "main-faults"
             measured, target, met = _judge_failures(scenario.worst, runs[name], must_fail=True)
         yield Cell(table, scenario.title, measured, runs[name], target, met)
+    yield from outage_comparison_report.cells(runs)
     yield from outage_floor_report.cells(runs)
     if STRESS in runs:
         yield stress_cell(runs[STRESS])

@@ -6,9 +6,12 @@ pinned by hash. It gets its own directory because ``xds-protos`` also owns the p
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 from .kube.build import cache_folder, given
@@ -31,3 +34,15 @@ def envoy() -> Path:
             installed.chmod(0o755)
             installed.rename(binary)
     return binary
+
+
+@contextmanager
+def running(enter: Sequence[str], bootstrap: Mapping[str, object], workers: int) -> Iterator[None]:
+    """Run Envoy during the block, in the network namespace that the command ``enter`` joins."""
+    options = "--disable-hot-restart", "--concurrency", str(workers), "--log-level", "error"
+    command = [*enter, str(envoy()), *options, "--config-yaml", json.dumps(bootstrap)]
+    with subprocess.Popen(command) as process:
+        try:
+            yield
+        finally:
+            process.kill()

@@ -5,6 +5,7 @@
 - ``backed``: a global Service whose backend selects the shared pods.
 - ``ordered``: a global Service without pods in east, which prefers north to west.
 - ``primary``: the same policy, with 12 HTTP servers in north and 5 in west.
+- ``balanced``: a global Service with ``affinity: none``, and 12 HTTP servers in each of those two.
 - ``database``: a global Service with one pod per cluster, on a port that probes skip.
 - ``remote-database``: the same pods with the policy of ``ordered``.
 - ``limited``: a global Service with ``affinity: none``, whose pods have a limited accept rate.
@@ -13,19 +14,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 
 from testbed.waiting import wait_for
 
-from . import limited_server, workload
+from . import http_server, limited_server, workload
 from .clusters import Cluster, in_parallel
 from .workload import CLIENT_CLUSTER, SCOPE
 
 SOLO, PAIR, BACKED, ORDERED = "solo", "pair", "backed", "ordered"
-PRIMARY = "primary"
+PRIMARY, BALANCED = "primary", "balanced"
 DATABASE, REMOTE_DATABASE = "database", "remote-database"
 DATABASES = {DATABASE: {CLIENT_CLUSTER}, REMOTE_DATABASE: {"north"}}
 HEALTHY = {PAIR: {"c1", "c1b", "c2", "c3", "c3b"}}
@@ -35,22 +36,7 @@ LIMITED_PODS = 2
 _EVERYWHERE = {"global": "true", "affinity": "none"}
 _MYSQL_PORT = 3306
 _PRIMARY_PODS = {"north": 12, "west": 5}
-_HTTP_SERVER = """
-import http.server, sys
-class Handler(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.send_response(200)
-        self.send_header("Content-Length", str(len(sys.argv[1])))
-        self.end_headers()
-        self.wfile.write(sys.argv[1].encode())
-    def log_message(self, *_):
-        pass
-class Server(http.server.ThreadingHTTPServer):
-    request_queue_size = 128
-    def server_bind(self):  # The base class would look up its own name in DNS.
-        self.socket.bind(self.server_address)
-Server(("", int(sys.argv[2])), Handler).serve_forever()
-"""
+_BALANCED_PODS = {"north": 12, "west": 12}
 _OTHER_SERVICES = 15
 """With spread, remote, imported, solo and pair, these make 20 that use remote clusters."""
 
@@ -110,19 +96,31 @@ def ordered(clusters: Collection[Cluster]) -> AbstractContextManager[None]:
     return _added(clusters, lambda one: [_preferring_north(one, ORDERED, "web", workload.PORT)])
 
 
+def _http_servers(cluster: Cluster, app: str, pods: Mapping[str, int]) -> _Objects:
+    replicas = pods.get(cluster.name, 0) // len(cluster.nodes)
+    deployments = [workload.deployment(cluster, app, replicas, node) for node in cluster.nodes]
+    for deployment in deployments:
+        (container,) = deployment["spec"]["template"]["spec"]["containers"]
+        container["command"][3] = Path(http_server.__file__).read_text(encoding="utf-8")
+        container["resources"]["requests"]["cpu"] = "20m"
+    return deployments
+
+
 def primary(clusters: Collection[Cluster]) -> AbstractContextManager[None]:
     """Add ``primary``."""
+    return _added(
+        clusters,
+        lambda one: [
+            *_http_servers(one, PRIMARY, _PRIMARY_PODS),
+            _preferring_north(one, PRIMARY, PRIMARY, workload.PORT),
+        ],
+    )
 
-    def objects(cluster: Cluster) -> _Objects:
-        replicas = _PRIMARY_PODS.get(cluster.name, 0) // len(cluster.nodes)
-        deployments = [workload.deployment(cluster, PRIMARY, replicas, n) for n in cluster.nodes]
-        for deployment in deployments:
-            (container,) = deployment["spec"]["template"]["spec"]["containers"]
-            container["command"][3] = _HTTP_SERVER
-            container["resources"]["requests"]["cpu"] = "20m"
-        return [*deployments, _preferring_north(cluster, PRIMARY, PRIMARY, workload.PORT)]
 
-    return _added(clusters, objects)
+def balanced(clusters: Collection[Cluster]) -> AbstractContextManager[None]:
+    """Add ``balanced``."""
+    service = workload.service(BALANCED, BALANCED, _EVERYWHERE)
+    return _added(clusters, lambda one: [*_http_servers(one, BALANCED, _BALANCED_PODS), service])
 
 
 def databases(clusters: Collection[Cluster]) -> AbstractContextManager[None]:

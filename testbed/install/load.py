@@ -12,6 +12,7 @@ import socket
 import sys
 import time
 from collections import deque
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 
 INTERVAL = 0.05
@@ -20,6 +21,7 @@ SLOTS = 8
 EPHEMERAL_PORTS = "1024 9999"
 """The range for the pod's other connections, which :func:`source_port` never returns."""
 FAILED = "-"
+_Sender = Callable[[str, int], Coroutine[None, None, str]]
 
 
 def source_port(tick: int, slot: int) -> int:
@@ -47,8 +49,8 @@ async def request(target: str, port: int) -> str:
     return f"{began:.4f} {name} {reply.decode() or FAILED}\n"
 
 
-async def main(seconds: str, first_slot: str, *targets: str) -> None:
-    """Send requests for the given number of seconds."""
+async def generate(send: _Sender, seconds: str, first_slot: str, *targets: str) -> None:
+    """Call ``send`` with each target and a source port, for the given number of seconds."""
     assert int(first_slot) + len(targets) <= SLOTS
     pending: deque[asyncio.Task[str]] = deque()
     end, tick = time.monotonic() + float(seconds), 0
@@ -56,11 +58,11 @@ async def main(seconds: str, first_slot: str, *targets: str) -> None:
         tick = max(tick, int(now / INTERVAL)) + 1
         await asyncio.sleep(tick * INTERVAL - now)
         for slot, target in enumerate(targets, int(first_slot)):
-            pending.append(asyncio.create_task(request(target, source_port(tick, slot))))
+            pending.append(asyncio.create_task(send(target, source_port(tick, slot))))
         while pending[0].done():
             sys.stdout.write(pending.popleft().result())
         sys.stdout.flush()
 
 
 if __name__ == "__main__":
-    asyncio.run(main(*sys.argv[1:]))
+    asyncio.run(generate(request, *sys.argv[1:]))

@@ -13,7 +13,7 @@ from testbed.nodes import faults
 from testbed.nodes.topology import Addresses
 from testbed.waiting import wait_for
 
-from . import workload
+from . import http_server, workload
 from .clusters import AGENTS, NAMESPACE, PORT, READY, Cluster, in_parallel
 from .workload import SCOPE, WEB
 
@@ -52,6 +52,20 @@ def frozen(pid: int) -> Iterator[None]:
     finally:
         with suppress(ProcessLookupError):  # a liveness probe may have ended it
             os.kill(pid, signal.SIGCONT)
+
+
+@contextmanager
+def answering_503(cluster: Cluster, app: str) -> Iterator[None]:
+    """Let an app's HTTP servers fail every request. Their pods stay Ready."""
+    pods = cluster.kubectl(SCOPE, "get", "pods", f"--selector=app={app}", "--output=name").split()
+    pids = [cluster.pod_pid(workload.NAMESPACE, pod) for pod in pods]
+    try:
+        for pid in pids:
+            os.kill(pid, http_server.FAIL)
+        yield
+    finally:
+        for pid in pids:
+            os.kill(pid, http_server.RECOVER)
 
 
 def api_server_down(cluster: Cluster) -> AbstractContextManager[None]:

@@ -9,7 +9,7 @@ import time
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import NamedTuple
 
 from testbed.waiting import wait_for
@@ -21,6 +21,9 @@ from .load import FAILED
 
 WINDOW = 2.5
 """Seconds in which each of three equal clusters almost surely gets a request."""
+HTTP_TIMEOUT = 15
+_PRIMARY_TIMEOUT = 3
+_LIMIT = 1800
 
 Routes = Mapping[str, set[str]]
 """The clusters, or else the nodes, that answer each Service."""
@@ -36,6 +39,8 @@ class Request(NamedTuple):
     service: str
     reply: str
     node: str = FAILED
+    seconds: float = 0.0
+    """The duration, which only the HTTP client reports."""
 
 
 def count(requests: Iterable[Request]) -> dict[str, Counter[tuple[str, str]]]:
@@ -72,8 +77,11 @@ class Traffic:
     def read(self, lines: Iterable[str]) -> None:
         """Collect the generator's output until it ends."""
         for line in lines:
-            began, service, reply = line.split()
-            self._requests.append(Request(float(began), service, *reply.split("/")))
+            began, service, reply, *seconds = line.split()
+            cluster, _, node = reply.partition("/")
+            self._requests.append(
+                Request(float(began), service, cluster, node or FAILED, *map(float, seconds))
+            )
 
     def between(self, start: float, end: float) -> list[Request]:
         """Return the requests that begin in this period, waiting for all of them to finish."""
@@ -116,27 +124,44 @@ class Traffic:
 
 
 @contextmanager
-def sending(cluster: Cluster, services: Iterable[str], limit: float = 1800) -> Iterator[Traffic]:
+def sending(cluster: Cluster, services: Iterable[str], limit: float = _LIMIT) -> Iterator[Traffic]:
     """Send requests to these Services during the block, for at most ``limit`` seconds.
 
     The generator joins the client pod's network namespace: ``kubectl exec`` would stop with the
     API server. The name ``xds`` stands for a connection through Envoy, in the same namespace.
     ``primary`` gets HTTP requests, and cannot be combined with other Services.
     """
-    services = list(services)
-    targets = [
-        f"{name}={xds.ADDRESS if name == xds.NAME else workload.cluster_ip(cluster, name)}"
+    targets = {
+        name: xds.ADDRESS if name == xds.NAME else workload.cluster_ip(cluster, name)
         for name in services
-    ]
+    }
+    program = _http_client(_PRIMARY_TIMEOUT) if PRIMARY in targets else ("-I", load.__file__)
+    with (
+        xds.proxy(cluster) if xds.NAME in targets else nullcontext(),
+        _generating(cluster, program, targets, limit) as traffic,
+    ):
+        yield traffic
+
+
+def requesting(cluster: Cluster, targets: Mapping[str, str]) -> AbstractContextManager[Traffic]:
+    """Send HTTP requests with ``HTTP_TIMEOUT`` to each named ``HOST[:PORT]`` during the block."""
+    return _generating(cluster, _http_client(HTTP_TIMEOUT), targets, _LIMIT)
+
+
+def _http_client(timeout: float) -> Sequence[str]:
+    return "-m", http_load.__name__, str(timeout)
+
+
+@contextmanager
+def _generating(
+    cluster: Cluster, program: Sequence[str], targets: Mapping[str, str], limit: float
+) -> Iterator[Traffic]:
     enter = workload.in_client_network(cluster)
     slot = len(_targets_in_use)
-    program = ("-m", http_load.__name__) if PRIMARY in services else ("-I", load.__file__)
-    command = [*enter, sys.executable, *program, str(limit), str(slot), *targets]
+    named = (f"{name}={address}" for name, address in targets.items())
+    command = [*enter, sys.executable, *program, str(limit), str(slot), *named]
     traffic = Traffic()
-    with (
-        xds.proxy(cluster) if xds.NAME in services else nullcontext(),
-        subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as client,
-    ):
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as client:
         reader = threading.Thread(target=traffic.read, args=(client.stdout,))
         reader.start()
         _targets_in_use.extend(targets)

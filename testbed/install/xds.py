@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 
 import yaml
 
-from testbed.envoy import envoy
+from testbed import envoy
 
 from . import workload
 from .clusters import ROOT, Cluster
@@ -21,8 +19,7 @@ HELM_OPTION = f"--set=config.xds.listen=0.0.0.0:{PORT}"
 _TCP_PROXY = "type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy"
 
 
-@contextmanager
-def proxy(cluster: Cluster) -> Iterator[None]:
+def proxy(cluster: Cluster) -> AbstractContextManager[None]:
     """Run Envoy with the bootstrap of the xDS guide, and a listener on port 80."""
     config = yaml.safe_load((ROOT / "examples/xds/envoy-ads.yaml").read_text(encoding="utf-8"))
     [agent] = config["static_resources"]["clusters"]
@@ -36,10 +33,4 @@ def proxy(cluster: Cluster) -> Iterator[None]:
         "filter_chains": [{"filters": [{"name": "tcp", "typed_config": forward}]}],
     }
     config["static_resources"]["listeners"] = [listener]
-    options = "--disable-hot-restart", "--concurrency", "1", "--log-level", "error", "--config-yaml"
-    command = [*workload.in_client_network(cluster), envoy(), *options, yaml.safe_dump(config)]
-    with subprocess.Popen(command) as process:
-        try:
-            yield
-        finally:
-            process.kill()
+    return envoy.running(workload.in_client_network(cluster), config, workers=1)

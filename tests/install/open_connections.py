@@ -10,6 +10,8 @@ from testbed.install.stock.outages import QUIET
 from testbed.install.stock.results import CLIENTS
 from testbed.install.stock.scenarios import SERVICE
 
+SYN_RETRY = 1
+"""Seconds after which Linux repeats an unanswered SYN."""
 HOLDING = tuple(name for name in CLIENTS if name != "http")
 """The clients that keep a silent connection. aiohttp drops one when a request times out."""
 PATIENT = "http2", "postgres", "redis"
@@ -33,9 +35,18 @@ def stay_in_north(*groups):
 
 
 def leave_a_dark_region(site, measured):
-    with site.connected() as clients, timed(outages.dark(site.north)) as start:
+    """Open connections move, and those that begin during the outage succeed in the spare region."""
+    with (
+        site.connected() as clients,
+        site.requesting() as newcomer,
+        timed(outages.dark(site.north)) as start,
+    ):
+        dark_since = time.monotonic()
         clients.settle(site.spare)
         measured.moved(f"A region goes dark ({site.path})", clients, start, site.spare, worst=6)
+        requests = newcomer.between(dark_since, time.monotonic())
+        assert {one.reply for one in requests} == {site.spare}
+        assert requests[0].seconds >= SYN_RETRY, "the first handshake did not go to the dark region"
 
 
 def follow_a_drain_with_a_closing_delay(site, measured):

@@ -26,7 +26,8 @@ def test_open_connections_stay_in_a_dark_region_and_resume_with_it_unless_they_h
     site, measured
 ):
     with site.connected() as clients, site.connected("tuned", tuned=True) as tuned:
-        with timed(outages.dark(site.north)) as start:
+        with site.requesting() as newcomer, timed(outages.dark(site.north)) as start:
+            dark_since = time.monotonic()
             site.wait_for_route(site.spare)
             clients.settle(site.spare, only=["http"])
             seen = clients.watch(QUIET / 2)
@@ -34,6 +35,7 @@ def test_open_connections_stay_in_a_dark_region_and_resume_with_it_unless_they_h
             assert "open ones stay" in site.explained()
             tuned.settle(site.spare)
             measured.moved("Without node agents, a region goes dark", tuned, start, site.spare)
+            assert newcomer.failures(dark_since), "a stuck handshake moved without a node agent"
         clients.settle("north", only=PATIENT)
         assert not [name for name in HOLDING if site.spare in seen[name]]
         assert not clients.closed().keys() & set(PATIENT)

@@ -10,6 +10,7 @@ from typing import Any
 
 from testbed.install import outages, scenarios
 from testbed.install.clusters import Cluster
+from testbed.install.traffic import Traffic, requesting
 
 from . import clients, ingress, servers
 from .clients import Clients
@@ -85,6 +86,14 @@ class Site:
     def running(self, to: str | None, host: str = "") -> AbstractContextManager[Clients]:
         """Run further clients, by default against the main Service."""
         return clients.connected(self.local, host or self._host(SERVICE), to)
+
+    @contextmanager
+    def requesting(self) -> Iterator[Traffic]:
+        """Send HTTP requests on new connections to the main Service, which north answers first."""
+        target = f"{self._host(SERVICE)}:{servers.PORTS['http']}"
+        with requesting(self.local, {SERVICE: target}) as traffic:
+            traffic.settles({SERVICE: {"north"}})
+            yield traffic
 
     def _host(self, service: str) -> str:
         if self.via == "ingress":

@@ -1,0 +1,63 @@
+"""The outage benchmark's comparison of kube-proxy with Envoy, under one HTTP client."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from contextlib import AbstractContextManager, ExitStack
+from functools import partial
+from typing import Any
+
+from testbed.install import additions, node_agents, outages, sidecar, workload
+from testbed.install.additions import BALANCED
+from testbed.install.clusters import Cluster
+from testbed.install.scenarios import restore_all_zones
+from testbed.install.traffic import requesting
+
+from .outage_comparison_report import COMPARISON, KUBE_PROXY, WITH_NODE_AGENTS, summarize
+from .results import Results
+
+_SECONDS = 45
+_WARM_UP_SECONDS = 10
+"""Healthy traffic before a fault, in which Envoy fills its connection pools."""
+
+
+def _observe(
+    clusters: Mapping[str, Cluster], fault: AbstractContextManager[None], *, with_envoy: bool
+) -> dict[str, Any]:
+    """Apply a fault while the client uses all paths at once."""
+    east, remotes = clusters["east"], (clusters["west"], clusters["north"])
+    targets = {KUBE_PROXY: workload.cluster_ip(east, BALANCED)}
+    with ExitStack() as stack:
+        if with_envoy:
+            pods = [ip for one in remotes for ip in workload.pod_status(one, BALANCED, "podIP")]
+            stack.enter_context(sidecar.proxy(east, pods))
+            targets |= {name: one.address for name, one in sidecar.CONFIGURATIONS.items()}
+        traffic = stack.enter_context(requesting(east, targets))
+        nodes = {node.name for one in remotes for node in one.nodes}
+        traffic.settles(dict.fromkeys(targets, nodes))
+        with traffic.lossless():
+            time.sleep(_WARM_UP_SECONDS)
+        with fault:
+            start = time.monotonic()
+            return summarize(traffic.between(start, start + _SECONDS))
+
+
+def _run(clusters: Mapping[str, Cluster], *, with_envoy: bool) -> dict[str, Any]:
+    north = clusters["north"]
+    restore_all_zones(clusters["east"], clusters.values())
+    faults = {"503": outages.answering_503(north, BALANCED), "dark": outages.dark(north)}
+    return {name: _observe(clusters, one, with_envoy=with_envoy) for name, one in faults.items()}
+
+
+def measure(
+    clusters: Mapping[str, Cluster], repetitions: int, results: Results, about: Mapping[str, str]
+) -> None:
+    """Save runs with Envoy, and then runs with node agents, which would also help Envoy."""
+    with additions.balanced(clusters.values()):
+        for name in (COMPARISON, WITH_NODE_AGENTS):
+            run = partial(_run, clusters, with_envoy=name == COMPARISON)
+            with node_agents.switched([clusters["east"]], on=name == WITH_NODE_AGENTS):
+                for _ in range(repetitions):
+                    with results.attempting(name):
+                        results.measure(name, about, run)
