@@ -232,7 +232,7 @@ class KubernetesCluster:
         self._local, self._owned, self._usable = local, owned, usable
         try:
             async with asyncio.TaskGroup() as group:
-                for reflector in self._reflectors:
+                for reflector in sorted(self._reflectors, key=_list_order):
                     machine = reflector.machine
                     group.create_task(
                         self._supervisor.keep(
@@ -431,6 +431,11 @@ def _watched(export: ExportMode, settings: KubernetesSettings) -> tuple[Resource
     if settings.nodes:
         chosen.append(NODES)
     return tuple(chosen)
+
+
+def _list_order(reflector: Reflector) -> int:
+    """List the opt-ins first, because deferring the slices of a shared service wastes time."""
+    return 0 if reflector.machine.resource in (SERVICES, SERVICE_EXPORTS) else 1
 
 
 def _notify_keys(sink: KeySink, keys: Iterable[ServiceKey]) -> None:

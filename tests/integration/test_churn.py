@@ -6,13 +6,14 @@ from itertools import pairwise
 
 import pytest
 
+from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.model import ServiceKey
-from clusters.reading import objects
+from clusters.reading import catalog, objects
 from replicator.agent.import_pipeline import ImportPipeline
 from replicator.agent.views.drains import WhatIf
 from replicator.controllers.node_index import NodeIndex
 from replicator.controllers.service_planner import ServicePlanner
-from testbed.virtual.object_store import key_of
+from testbed.virtual.object_store import clone, key_of
 from testbed.world.schedule import CLUSTERS, Schedule
 from tests.clusters.makers import HTTP, endpoints_of, entry, object_of, slice_of
 from tests.explorer.runner import in_world
@@ -183,5 +184,52 @@ def test_unshared_services_are_neither_parsed_nor_planned_until_one_opts_in(monk
             published = agents["west"].local.imports.inventory.others.view(keys[0])["east"]
             assert {one.address for one in published} == {f"10.1.51.{n}" for n in range(1, 11)}
             assert (len(parsed), planned.intersection(keys)) == (10, {keys[0]})
+
+    in_world(Schedule(SERVICES), work)
+
+
+def test_the_first_lists_defer_no_slice_of_a_shared_service(monkeypatch):
+    deferred, defer = set(), catalog.defer_slice
+
+    def counted_defer(manifest, ref, arrival):
+        deferred.add(ref.name)
+        return defer(manifest, ref, arrival)
+
+    monkeypatch.setattr(catalog, "defer_slice", counted_defer)
+
+    async def work(world):
+        for subnet, name in enumerate(("global", "exported", "unshared"), 50):
+            deploy(world, "east", ServiceKey("shop", name), KINDS[name], subnet)
+        world.clusters["east"].store.put(object_of("ServiceExport", "exported"))
+        async with running(world):
+            assert deferred == {"unshared"}
+
+    in_world(Schedule(SERVICES), work)
+
+
+def test_an_agent_that_knows_services_before_their_slices_changes_no_slice(monkeypatch):
+    listed = KubernetesCluster.listed
+
+    async def late_slices(cluster, resource, listing):
+        await asyncio.sleep(5 if resource.kind == "EndpointSlice" else 0)
+        return await listed(cluster, resource, listing)
+
+    def slices(world):
+        return [clone(world.clusters[name].store.list("EndpointSlice")) for name in CLUSTERS]
+
+    async def work(world):
+        key = ServiceKey("shop", "near")
+        for name in CLUSTERS:
+            deploy(world, name, key, GLOBAL | {"replicator.dev/affinity": "local"}, 50)
+        async with running(world) as agents:
+            before = slices(world)
+            monkeypatch.setattr(KubernetesCluster, "listed", late_slices)
+            await agents.stop("east")
+            await agents.start("east")
+            for _ in range(10):
+                await world.clock.sleep(1)
+                assert not agents["east"].views.status()["routing"]["affected"]
+            assert agents["east"].local.imports.started
+            assert slices(world) == before
 
     in_world(Schedule(SERVICES), work)
