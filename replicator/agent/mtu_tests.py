@@ -13,6 +13,7 @@ from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.router import Router
 from replicator.formats.mtu import MtuRow
 from replicator.mtu.echo import Packets
+from replicator.mtu.path_test import Outcome
 from replicator.mtu.peer_paths import PeerPaths
 from replicator.mtu.pod_paths import PodPaths
 from replicator.probing.prober import Scope
@@ -53,6 +54,11 @@ class MtuTests:
     def rows(self) -> list[MtuRow]:
         """Return the results for the status document."""
         return [*(self._pods.rows() if self._pods else ()), *self._peers.rows()]
+
+    def untestable(self) -> set[str]:
+        """Return the clusters whose pods give the periodic tests no result, as without ICMP."""
+        rows = self._pods.rows() if self._pods else ()
+        return {row["cluster"] for row in rows if row["result"] == Outcome.UNKNOWN}
 
     def start_again(self, cluster: str) -> None:
         """Test the paths to a cluster soon, even if they have passed."""

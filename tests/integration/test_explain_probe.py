@@ -168,3 +168,22 @@ async def test_explain_probe_finds_a_black_hole_after_another_test_used_up_the_i
         packets.use_up(after=busy_for)
         report = await agents["fjord-a"].views.explanations.probe(ServiceKey("shop", "cart"), None)
     assert [(one["result"], one["passes"]) for one in report["mtu"]] == [("black_hole", 1400)]
+
+
+@pytest.mark.usefixtures("dialed")
+@in_virtual_time
+async def test_explain_probe_awaits_no_icmp_limit_in_a_cluster_that_blocks_icmp(
+    tmp_path, monkeypatch
+):
+    packets = FakePackets()
+    packets.loss = 1.0
+    surroundings = Surroundings(packets=packets, dial=ProbeDialer(0.012))
+    monkeypatch.setattr("testbed.virtual.agent_harness.Surroundings", lambda: surroundings)
+    monkeypatch.setattr("replicator.agent.failover.ProbeSettings.scope", lambda _: Scope())
+    async with two_clusters(tmp_path) as agents:
+        explanations = agents["fjord-a"].views.explanations
+        await agents.until(explanations.mtu.rows, 60)
+        began = agents.clock.monotonic()
+        report = await explanations.probe(ServiceKey("shop", "cart"), None)
+        assert agents.clock.monotonic() - began < 3
+    assert [one["result"] for one in report["mtu"]] == ["unknown"]

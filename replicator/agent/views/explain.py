@@ -182,7 +182,13 @@ class Explanations:
         """Connect once to a sample of a service's imported endpoints, without affecting routes."""
         router = self.local.imports.router
         report = await probe_service(
-            router, self.probes.scope(), dial_tcp, key, address, self.mtu.packets
+            router,
+            self.probes.scope(),
+            dial_tcp,
+            key,
+            address,
+            self.mtu.packets,
+            untestable=self.mtu.untestable(),
         )
         for cluster in {row["cluster"] for row in (*report["results"], *report["skipped"])}:
             self.mtu.start_again(cluster)
