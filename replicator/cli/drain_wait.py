@@ -31,16 +31,16 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
     }
     rows = sorted(connect(agent).items("clusters"), key=lambda row: not row["self"])
     waiting = {str(row["cluster"]): "" for row in rows}
-    relay = next(iter(waiting), None)
+    relay = next(iter(waiting), "")
     remaining = waiting.keys() - {relay, drain["cluster"]}
     has_spread = not remaining or not remaining.isdisjoint(drain["told"])
     responded = set[str]()
     confirmed, skipped = list[str](), dict[str, str]()
     deadline, print_at, shown = time.monotonic() + seconds, 0.0, ""
     while True:
-        answers = _poll(agent, query, waiting, relay)
-        has_spread |= any(_has_received(answers.get(name)) for name in remaining)
-        for name, progress in answers.items():
+        answers = _poll(agent, query, waiting.keys() | (() if has_spread else {relay}), relay)
+        has_spread = has_spread or _has_spread(answers, relay, remaining, drain["untold"])
+        for name, progress in [(name, answers[name]) for name in waiting if name in answers]:
             if isinstance(progress, ReplicatorError):
                 is_needed = name == relay or (name in remaining and not has_spread)
                 if is_needed and not is_too_old(progress):
@@ -76,12 +76,27 @@ def wait_for(agent: str, drain: Json, seconds: float) -> Json:
     }
 
 
+def _has_spread(
+    answers: dict[str, Json | ReplicatorError], relay: str, remaining: set[str], peers: list[str]
+) -> bool:
+    """Whether a ``remaining`` cluster has the drain, by its own answer or that of ``relay``."""
+    if any(_has_received(answers.get(name)) for name in remaining):
+        return True
+    own = answers[relay]
+    if isinstance(own, ReplicatorError):
+        return False
+    if "received_by" in own:
+        return not remaining.isdisjoint(own["received_by"])
+    # Agents up to 1.10 report only on their configured peers, so the others cannot be required.
+    return remaining.isdisjoint(peers)
+
+
 def _has_received(progress: Json | ReplicatorError | None) -> bool:
     return isinstance(progress, dict) and progress.get("received") is True
 
 
 def _poll(
-    agent: str, query: Json, clusters: Collection[str], relay: str | None
+    agent: str, query: Json, clusters: Collection[str], relay: str
 ) -> dict[str, Json | ReplicatorError]:
     """Ask ``relay`` first. All queries pass through its agent, so they fail if that one does."""
 

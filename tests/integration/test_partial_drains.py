@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from replicator.agent.views.drains import DrainViews
 from replicator.cli import drain_wait
 from tests.install.guides import shell_blocks
 from tests.integration.drain_fixtures import cli  # noqa: F401 - a fixture
@@ -45,6 +46,41 @@ async def test_drain_wait_succeeds_once_the_only_remaining_cluster_returns(
     await agents.start("tundra")
     assert (await draining).status == 0
     assert "tundra has written the drain" in notes
+
+
+async def make_fjord_the_hub(agents):
+    hub = [one for one in agents.config("mesa")["peers"] if one["cluster"] == "fjord"]
+    agents.settings["peers"] = hub
+    for step in (agents.stop, agents.start):
+        for name in ("mesa", "tundra"):
+            await step(name)
+    agents.export("tundra", "10.40.1.5")
+    await agents.wait_replicated("tundra", "10.40.1.5")
+
+
+@pytest.mark.parametrize(("down", "status"), [((), 0), (("tundra",), 1)])
+async def test_drain_wait_counts_a_cluster_that_received_the_drain_through_a_hub(
+    agents, run, down, status
+):
+    await make_fjord_the_hub(agents)
+    await stop(agents, *down)
+    done = await run(*DRAIN, f"--timeout={1 if down else 10}s")
+    assert done.status == status
+    assert "could not confirm tundra" in done.err
+
+
+@pytest.mark.parametrize(("relayed", "status"), [(True, 0), (False, 1)])
+async def test_drain_wait_through_an_older_agent_requires_a_receipt_only_of_its_peers(
+    agents, run, monkeypatch, relayed, status
+):
+    progress = DrainViews.progress
+
+    def without_receipts(*arguments):
+        return {key: one for key, one in progress(*arguments).items() if key != "received_by"}
+
+    monkeypatch.setattr(DrainViews, "progress", without_receipts)
+    await (make_fjord_the_hub(agents) if relayed else stop(agents, "tundra"))
+    assert (await run(*DRAIN, f"--timeout={10 if relayed else 1}s")).status == status
 
 
 @pytest.mark.parametrize("wait", [(), ("--wait",)])

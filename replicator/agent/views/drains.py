@@ -273,4 +273,10 @@ class DrainViews:
         received = started and drain is not None and drain.order >= order
         if received and drain is not None and not drain.has_effect:
             received, error = False, f"{drain.by} has ended the drain"
-        return {"received": received, "pending": len(pending), "shadowed": shadowed, "error": error}
+        return {
+            "received": received,
+            "pending": len(pending),
+            "shadowed": shadowed,
+            "error": error,
+            "received_by": self.decisions.received_by(drain) if received and drain else [],
+        }

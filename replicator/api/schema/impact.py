@@ -70,3 +70,5 @@ class DrainProgress(TypedDict):
     pending: int
     shadowed: int
     error: str | None
+    received_by: NotRequired[list[str]]
+    """The other clusters that have confirmed the drain, also through relays. Since 1.11."""
