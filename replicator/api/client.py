@@ -212,9 +212,13 @@ class AgentClient:
         """Return the ``/v1/snapshot`` document."""
         return self._get("snapshot", None)
 
-    def decide(self, decision: Json) -> Json:
-        """Submit a signed decision (``POST /v1/decisions``)."""
-        with self._request("/v1/decisions", json.dumps(decision).encode()) as response:
+    def decide(self, decision: Json, *, confirmed: bool = False) -> Json:
+        """Submit a signed decision (``POST /v1/decisions``).
+
+        The admission of a new cluster whose name resembles a known one must be ``confirmed``.
+        """
+        path = "/v1/decisions?confirmed=1" if confirmed else "/v1/decisions"
+        with self._request(path, json.dumps(decision).encode()) as response:
             return self._object(response.read())
 
     def release(self, cluster: str | None, service: str | None) -> Json:

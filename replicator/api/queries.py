@@ -158,6 +158,7 @@ SELECTION = (
     Parameter("cluster", LABEL, "Filter by exporting cluster."),
 )
 
+CONFIRMED = Parameter("confirmed", _NUMBER, "1 to admit a name that resembles a known cluster's.")
 AT = Parameter("cluster", LABEL, "The cluster whose agent serves the query.", needed=True)
 
 

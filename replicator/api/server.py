@@ -27,10 +27,12 @@ from replicator.api.address import Address, TcpAddress, host_header_is_loopback,
 from replicator.api.assets import add_page
 from replicator.api.causes import Causes, causes
 from replicator.api.listeners import Site
+from replicator.api.new_clusters import similar_cluster
 from replicator.api.openapi import JSON, Operation, describe, of_query
 from replicator.api.probe_limiter import ProbeLimiter
 from replicator.api.queries import (
     AT,
+    CONFIRMED,
     QUERIES,
     SELECTION,
     BadRequestError,
@@ -46,9 +48,9 @@ from replicator.api.schema.endpoints import ChangeEvent
 from replicator.api.schema.explain_probe import ProbeReport, ProbeRequest
 from replicator.api.views import AgentViews, Selection
 from replicator.api.watch import PLACE, EventStream
-from replicator.errors import ConfigError, InputError, ReplicatorError
+from replicator.errors import ConfigError, InputError, NotFoundError, ReplicatorError
 from replicator.formats import Json
-from replicator.origins.decisions import STALE, parse, subject_of
+from replicator.origins.decisions import ADMITTED, STALE, parse, subject_of
 
 _BODY_LIMIT, _BODY_SECONDS = 8192, 5.0
 _DECISION_CURE = "send a decision signed with an operator key, or use the replicator CLI"
@@ -165,9 +167,19 @@ def decision_handler(views: AgentViews) -> Handler:
             decision = parse(body)
         except InputError as error:
             raise BadRequestError(error.message, cure=error.cure, code="bad_body") from error
+        if decision.setting == ADMITTED and request.query.get(CONFIRMED.name) != "1":
+            _check_spelling(views, decision.subject.cluster)
         return await views.operations.decide(decision)
 
     return _guarded(answer)
+
+
+def _check_spelling(views: AgentViews, name: str) -> None:
+    """Refuse to admit a probable typo. CLIs up to 1.10 leave this check to the agent."""
+    if similar := similar_cluster(name, views.state.clusters(None), views.operations.decisions()):
+        cure = f"did you mean {similar}? To admit {name} as a new cluster, run "
+        cure += f"`replicator admit {name} --yes` with release 1.11 or later"
+        raise NotFoundError(f"no cluster {name} is known", cure=cure)
 
 
 def release_handler(views: AgentViews) -> Handler:
@@ -263,7 +275,9 @@ class OperatorServer(Site):
         follow = Operation("/v1/watch", self._watch, summary, ChangeEvent, SELECTION)
         yield replace(follow, media="text/event-stream", headers=(PLACE,))
         summary = "Submit a signed operator decision."
-        yield Operation("/v1/decisions", decide, summary, TakenDecision, body=SignedDecision)
+        yield Operation(
+            "/v1/decisions", decide, summary, TakenDecision, (CONFIRMED,), body=SignedDecision
+        )
         summary = "Apply deferred withdrawals."
         yield Operation("/v1/release", release, summary, Released, body=ReleaseOrder)
         summary = "Connect once to up to 16 imported endpoints of a service in each remote cluster."

@@ -1,4 +1,4 @@
-"""Recognizes a cluster name that is probably a mistake: a typo, or the name of a zone."""
+"""Recognizes the name of a zone where a command expects that of a cluster."""
 
 from __future__ import annotations
 
@@ -8,29 +8,6 @@ from contextlib import contextmanager, suppress
 from replicator.api.client import AgentClient
 from replicator.api.views import Selection
 from replicator.errors import InputError, ReplicatorError
-
-_WITHOUT_NUMBERS = str.maketrans("", "", "0123456789")
-
-
-def similar_cluster(client: AgentClient, name: str) -> str | None:
-    """Return a known cluster of whose name a new ``name`` may be a misspelling."""
-    members = [row for row in client.items("decisions") if row["kind"] == "member"]
-    known = {str(row["cluster"]) for row in client.items("clusters")}
-    if name in known or any(row["cluster"] == name for row in members):
-        return None
-    # An admission of a cluster that never connected may itself have been the typo.
-    known.update(row["cluster"] for row in members if int(row["epoch"]))
-    return next((other for other in sorted(known) if _looks_mistyped(name, other)), None)
-
-
-def _looks_mistyped(one: str, other: str) -> bool:
-    """Whether one character is added, missing, replaced or swapped. Another number is no typo."""
-    if one.translate(_WITHOUT_NUMBERS) == other.translate(_WITHOUT_NUMBERS):
-        return False
-    while one and one[:1] == other[:1]:
-        one, other = one[1:], other[1:]
-    swapped = one[1:2] + one[:1] + one[2:]
-    return other in {one[1:], swapped} or other[1:] in {one, one[1:]}
 
 
 @contextmanager

@@ -13,9 +13,10 @@ from typing import Annotated
 
 import typer
 
+from replicator.api.new_clusters import similar_cluster
 from replicator.api.schema.impact import WhatIf
 from replicator.cli import drain_connections
-from replicator.cli.cluster_names import recognizing_zones, similar_cluster
+from replicator.cli.cluster_names import recognizing_zones
 from replicator.cli.drain_wait import wait_for
 from replicator.cli.impact import (
     impact_at,
@@ -224,7 +225,8 @@ def admit(
     terminal, and otherwise with --yes.
     """
     subject_of(MEMBER, cluster, None)
-    if not yes and (similar := similar_cluster(connect(agent), cluster)):
+    rows = connect(agent).items
+    if not yes and (similar := similar_cluster(cluster, rows("clusters"), rows("decisions"))):
         if not sys.stdin.isatty():
             cure = f"did you mean {similar}? To admit {cluster} as a new cluster, pass --yes"
             raise InputError(f"no cluster {cluster} is known", cure=cure, code="unknown_cluster")

@@ -18,6 +18,7 @@ from replicator.console.suggestions import suggesting_services
 from replicator.errors import CheckFailedError, InputError, PkiError, ProtocolError, RefusedError
 from replicator.formats import Json
 from replicator.origins.decisions import (
+    ADMITTED,
     CLOSE,
     EVACUATE,
     EVACUATED,
@@ -182,7 +183,9 @@ def submit(
         delayed = close_after is not None and _delay_closing(client, wanted, operator, close_after)
         if evacuate:
             _extend(client, wanted, operator, EVACUATE, EVACUATED)
-        response = client.decide(described(wanted.signed(operator.signer)))
+        signed = described(wanted.signed(operator.signer))
+        # `admit` has checked the name, or the operator has confirmed it.
+        response = client.decide(signed, confirmed=setting == ADMITTED)
     if until and not (response["holds"] or wanted.only_undoes):  # Agents up to 1.9 accept it.
         raise CheckFailedError(
             "the decision has already ended by the agent's clock, so the default setting applies",

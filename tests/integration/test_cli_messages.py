@@ -8,6 +8,7 @@ import pytest
 import yaml
 from structlog.testing import capture_logs
 
+from replicator.errors import InputError
 from replicator.transport.certificate_authority import create_ca, issue_operator, save_pair
 from testbed.virtual.agent_harness import CLUSTERS, manifest
 from tests.replicator.cli.command import run
@@ -199,6 +200,15 @@ async def test_admit_takes_a_near_miss_only_with_confirmation(agents, cli, monke
         monkeypatch.setattr("sys.stdin", terminal)
         assert "Admit tundrb as a new cluster beside tundra?" in (await cli("admit", "tundrb")).err
         assert ("tundrb" in (await cli("history")).out) == admitted
+
+
+async def test_an_agent_refuses_a_near_miss_from_a_client_that_does_not_check_names(agents):
+    await agents.start_all()
+    with pytest.raises(InputError, match="no cluster fjrod is known") as caught:
+        await agents.decide("mesa", "member", "fjrod", "admitted")
+    assert caught.value.code == "unknown_cluster"
+    assert "did you mean fjord" in caught.value.cure
+    assert (await agents.decide("mesa", "member", "north", "admitted"))["holds"]
 
 
 async def test_admit_does_not_take_the_correction_of_a_typo_for_one(agents, cli):

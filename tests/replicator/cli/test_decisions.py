@@ -92,7 +92,9 @@ def test_an_expiry_imposed_by_the_operator_certificate_is_explained(
 ):
     decide = AgentClient.decide
     times = {"ends": "7", "until": until}
-    monkeypatch.setattr(AgentClient, "decide", lambda *arguments: decide(*arguments) | times)
+    monkeypatch.setattr(
+        AgentClient, "decide", lambda *given, **named: decide(*given, **named) | times
+    )
     done = ask(capsys, served, "drain", "mesa")
     assert done.out.startswith("mesa is drained until ")
     assert ("(a day after the operator's certificate expires)" in done.out) == explained
