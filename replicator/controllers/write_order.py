@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from enum import Enum, auto
 
 from clusters.model import ChangeOp, Manifest, Priority, SliceChange
@@ -13,7 +13,15 @@ from replicator.routing.reasons import UNREACHABLE_REASONS
 from replicator.routing.selection import spread
 
 _LAST_RESORT = UNREACHABLE_REASONS | {Reason.ZERO_WEIGHT, Reason.DRAINED, Reason.STALE}
-_UNTESTED = {Reason.DRAINED, Reason.ZERO_WEIGHT, Reason.STALE, Reason.WITHDRAWN, Reason.NOT_LISTED}
+_MAY_WORK = {
+    Reason.DRAINED,
+    Reason.ZERO_WEIGHT,
+    Reason.STALE,
+    Reason.WITHDRAWN,
+    Reason.NOT_LISTED,
+    Reason.NOT_NEEDED,
+    Reason.PACKET_LOSS,
+}
 _DEAD = UNREACHABLE_REASONS | {
     Reason.STALE,
     Reason.WITHDRAWN,
@@ -50,7 +58,7 @@ def ordered(
     the local endpoints. Writes of other kinds keep their places. A new fallback is written before
     the old one is removed; neither write is urgent while clients have a ready endpoint.
     A failover does not wait for the rollouts of other clusters, of which there may be many.
-    A drain or stale policy does, because it could move clients from working pods to deleted ones.
+    Leaving pods that may still work does, because it could move their clients to deleted ones.
     The ``impaired`` clusters have a dead zone, whose former pods an outdated slice may still list.
     """
     if not slices or not changes:
@@ -66,13 +74,19 @@ def ordered(
             by_effect[effect].append(change)
     gains, moves = by_effect[_Effect.TURNS_ON], by_effect[_Effect.MOVES_OFF]
     within, replacements = by_effect[_Effect.MOVES_WITHIN], by_effect[_Effect.REPLACES_PODS]
-    gains += within
+    waiting = [one for one in moves if _may_still_work(route, _source(one))]
+    urgent = [one for one in moves if not _may_still_work(route, _source(one))]
     if not served or all(_may_still_work(route, _source(one)) for one in moves + within):
-        gains, replacements = gains + replacements, []
+        first = replacements
+    else:
+        first = _more_urgent(replacements, urgent + within, route, existing)
+    replacements = [one for one in replacements if all(one is not other for other in first)]
+    gains += within + first
     if len(gains) > 1:
         gains.sort(key=lambda change: spread(route.key, _source(change)))
-    rest = [change.with_priority(Priority.REROUTE) for change in reversed(moves)]
+    rest = [change.with_priority(Priority.REROUTE) for change in reversed(urgent)]
     rest += replacements
+    rest += [change.with_priority(Priority.REROUTE) for change in reversed(waiting)]
     if served:
         rest += by_effect[_Effect.ADDS_FALLBACK]
     else:
@@ -86,6 +100,28 @@ def ordered(
         gains[0] = gains[0].with_priority(Priority.RESTORE)
     in_order = iter(gains + rest)
     return [next(in_order) if one.kind == "EndpointSlice" else one for one in changes]
+
+
+def _more_urgent(
+    rollouts: Sequence[SliceChange],
+    moves: Sequence[SliceChange],
+    route: Route,
+    existing: Mapping[str, Manifest],
+) -> list[SliceChange]:
+    """Return the rollouts that remove more pods than the ``moves`` off dead zones, nodes or pods.
+
+    None precedes the move off a whole unreachable cluster.
+    """
+
+    def removed(change: SliceChange) -> int:
+        new = {} if change.op is ChangeOp.DELETE else change.manifest
+        return len(ready_addresses(existing.get(change.name, {})) - ready_addresses(new))
+
+    parts = (route.clusters.get(_source(one)) for one in moves)
+    if not rollouts or any(part and part.reason is Reason.UNREACHABLE for part in parts):
+        return []
+    dead = sum(map(removed, moves))
+    return [one for one in rollouts if removed(one) > dead]
 
 
 def _effect(change: SliceChange, old: Manifest, *, served: bool, avoided: bool) -> _Effect:
@@ -131,9 +167,9 @@ def _is_set_aside(route: Route, cluster: str) -> bool:
 
 
 def _may_still_work(route: Route, cluster: str) -> bool:
-    """Whether traffic leaves a cluster although no probe has failed there."""
+    """Whether traffic leaves a cluster for another reason than an outage, such as a drain."""
     part = route.clusters.get(cluster)
-    return part is not None and part.reason in _UNTESTED
+    return part is not None and part.reason in _MAY_WORK
 
 
 def _is_served(route: Route, slices: Sequence[OwnSlice], *, writes_local: bool) -> bool:

@@ -1,14 +1,19 @@
 """The order of the writes that leave one cluster while another replaces its pods."""
 
+from dataclasses import replace
+
 import pytest
 
 from clusters.names import source_cluster_of
 from replicator.origins.decisions import Subject
+from replicator.routing.model import DataPath, Loss, Reachability
 from tests.support.routing_harness import RoutingHarness
 
 
-def during_a_rollout_in_north():
+def during_a_rollout_in_north(zones_of_west=""):
     east = RoutingHarness()
+    if zones_of_west:
+        east.publish_zones("west", *zones_of_west)
     east.service(affinity="none")
     east.publish(north=10)
     east.settle()
@@ -38,3 +43,30 @@ def test_forbidden_cluster_is_left_only_after_the_others_list_their_current_pods
     east = during_a_rollout_in_north()
     east.service(affinity="none", failover="north")
     assert written(east) == ["north", "west"]
+
+
+@pytest.mark.parametrize(("dead", "first"), [(1, "north"), (8, "north"), (9, "west")])
+def test_dead_zone_is_left_first_unless_a_rollout_has_removed_more_pods(dead, first):
+    east = during_a_rollout_in_north("a" * dead + "b")
+    east.set_unreachable_zones(west=["a"])
+    assert written(east)[0] == first
+
+
+def test_lossy_cluster_is_left_only_after_the_others_list_their_current_pods():
+    east = during_a_rollout_in_north("a" * 10)
+    east.router.set_paths({"west": DataPath(Reachability.REACHABLE, loss=Loss(40, severe=True))})
+    assert written(east) == ["north", "west"]
+
+
+def test_drain_waits_for_a_rollout_although_a_third_cluster_is_unreachable():
+    east = RoutingHarness()
+    east.service(affinity="none")
+    east.publish(north=4)
+    east.remote["south"] = [replace(east.remote["west"][0], address="10.4.0.1")]
+    east.settle()
+    east.publish(north=7)
+    del east.remote["north"][:3]
+    east.set_unreachable("west")
+    east.decide(("drain", Subject("south"), "drained"))
+    order = written(east)
+    assert order.index("north") < order.index("south")
