@@ -19,6 +19,9 @@ class ProbeResults:
         self._verdicts = defaultdict[ServiceKey | None, dict[VerdictScope, Verdict]](dict)
         for scope, verdict in path.verdicts.items():
             self._verdicts[scope.service][scope] = verdict
+        self._survivors = defaultdict[ServiceKey | None, set[str]](set)
+        for scope in path.survivors:
+            self._survivors[scope.service].add(scope.address)
         self._lossy = frozenset(loss.services if loss.severe else ())
         places = {s: one for s, one in self._verdicts.pop(None, {}).items() if s in self._aside}
         recovering = {scope for scope, one in places.items() if one.recovering}
@@ -51,6 +54,8 @@ class ProbeResults:
         """Return a service's condition as far as probes determine it."""
         common, verdicts = self.common, self._verdicts.get(key, {})
         lossy, congested = key in self._lossy, key in self.path.congested
+        if key in self._survivors:
+            common = replace(common, survivors=frozenset(self._survivors[key]))
         if not verdicts and not lossy and not congested:
             return common
         acting = self._aside.intersection(verdicts)
@@ -86,6 +91,7 @@ class ProbeResults:
         ours, theirs = self._verdicts, other._verdicts
         changed = {key for key in (*ours, *theirs) if key and ours.get(key) != theirs.get(key)}
         changed |= {s.service for s in self.path.unchecked ^ other.path.unchecked if s.service}
+        changed |= {s.service for s in self.path.survivors ^ other.path.survivors if s.service}
         changed |= self._lossy | other._lossy | (self.path.congested ^ other.path.congested)
         return {
             key for key in changed if _without_nodes(self.of(key)) != _without_nodes(other.of(key))

@@ -231,6 +231,7 @@ class RouteInputs:
             responsive=found.responsive,
             doubted=found.doubted,
             unanswered=found.unanswered,
+            survivors=found.survivors,
             always_listed=listed,
         )
 

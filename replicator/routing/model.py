@@ -155,6 +155,10 @@ class Loss:
         """
         return (self.peak or self.percent) if self.severe else 0
 
+    def affects(self, key: ServiceKey) -> bool:
+        """Whether a service loses packets."""
+        return self.percent > 0 and (not self.services or key in self.services)
+
 
 @immutable
 class DataPath:
@@ -182,6 +186,8 @@ class DataPath:
     """The recovering scopes whose parts probes are still testing."""
     unanswered: bool = False
     """Probes have been sent for a while, and the cluster has never accepted one."""
+    survivors: frozenset[VerdictScope] = frozenset()
+    """The endpoints without pods that answer although the cluster is unreachable."""
 
     @property
     def set_aside(self) -> frozenset[VerdictScope]:
@@ -249,6 +255,8 @@ class Condition:
     """See :attr:`DataPath.unanswered`."""
     never_worked: bool = False
     """It is stale under any policy, because neither its agent nor its pods ever answered."""
+    survivors: frozenset[str] = frozenset()
+    """This service's addresses among :attr:`DataPath.survivors`."""
 
 
 HEALTHY = Condition()

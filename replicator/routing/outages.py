@@ -34,12 +34,27 @@ class Outages:
             partial = places or condition.unreachable_addresses
             if partial and outage_of(inputs.key, condition).rank < Rank.UNREACHABLE:
                 self._apply(name, condition)
+            elif condition.survivors and name in inputs.endpoints:
+                self._keep_survivors(name, condition.survivors)
 
     def cause(self, cluster: str) -> Reason:
         """Return whether a zone, a node or only pods are unreachable in an affected cluster."""
         if cluster in self.zones:
             return Reason.ZONE_UNREACHABLE
         return Reason.NODE_UNREACHABLE if cluster in self.nodes else Reason.ENDPOINT_UNREACHABLE
+
+    def _keep_survivors(self, name: str, survivors: frozenset[str]) -> None:
+        """Narrow an unreachable cluster, which is a last resort, to the endpoints that answer."""
+        inputs = self.inputs
+        alive = (one for one in inputs.endpoints[name] if one.ready and one.address in survivors)
+        served = {family_of(inputs, one.family) for one in alive if _is_usable(inputs, one)}
+
+        def narrowed(one: Endpoint) -> Endpoint:
+            stays = one.address in survivors or family_of(inputs, one.family) not in served
+            return one if stays else turned_off(one)
+
+        endpoints = Endpoints(map(narrowed, inputs.endpoints[name]))
+        self.inputs = replace(inputs, endpoints={**inputs.endpoints, name: endpoints})
 
     def _apply(self, name: str, condition: Condition) -> None:
         inputs = self.inputs

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from testbed.world.actions import Actions
+from testbed.world.cluster import NODES
 from testbed.world.schedule import Schedule, Step
 from tests.explorer.bystander import experience
 from tests.explorer.runner import in_world
@@ -46,3 +47,31 @@ def test_a_services_only_machine_stays_in_use_while_an_unprobed_service_leaves_i
             return [len(east.backends(name, "IPv4")) for name in ("ci0-app0", "sql")]
 
     assert in_world(Schedule({"web": "/aab/", "sql": "/ab/"}), backends) == [1, 1]
+
+
+def lose_all_but_the_machines(services, machines, *steps):
+    hosts = (one for one in NODES if one not in machines)
+    drops = [f"14 drop west node={one} 60" for one in hosts]
+    return play(services, machines, *drops, "14 silence west 60", *steps)
+
+
+@pytest.mark.parametrize("zones", ["aa", "aabc"])
+def test_a_lost_cluster_is_left_although_one_service_has_a_machine_that_answers(zones):
+    services = {"web": f"/{zones}/a", "sql": f"/{zones}/a", "api": f"/{zones}/"}
+    seen = lose_all_but_the_machines(services, ["a1"])
+    assert 0 < max(seen["web", "failing"], seen["sql", "failing"]) <= 3
+    assert seen["api", "failing"] <= 5
+
+
+def test_a_healthy_service_keeps_its_cluster_while_the_others_of_its_namespace_leave():
+    lossy = dict.fromkeys(("web", "pay", "api", "db"), "/aabbcc/aabbcc")
+    steps = [f"12 lose west service={name} 70 60" for name in lossy]
+    seen = play(lossy | {"broker": "/ab/ab"}, [], "1 neighbour west healthy 1", *steps)
+    assert seen["broker", "west"] == 30
+    assert max(seen[name, "west"] for name in lossy) < 25
+
+
+def test_a_new_leader_keeps_an_unprobed_service_off_a_lost_cluster_whose_machines_answer():
+    services = {"web": "/abc/a", "sql": "/abc/a", "api": "/abc/"}
+    seen = lose_all_but_the_machines(services, ["b1", "b2"], "20 leader east stop new-disk")
+    assert 0 < seen["sql", "failing"] <= 3

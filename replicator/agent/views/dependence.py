@@ -16,7 +16,8 @@ from replicator.routing.model import Cause, DataPath, Reachability, VerdictScope
 def without_alternative(router: Router) -> dict[str, set[ServiceKey]]:
     """Return, by cluster, the services that use it and could use no other that works."""
     paths = router.paths
-    poor = {name for name, one in paths.items() if one.cause is Cause.NO_ANSWER or one.loss.percent}
+    poor = {name for name, one in paths.items() if one.cause is Cause.NO_ANSWER}
+    lossy = {name: one.loss for name, one in paths.items() if one.loss.percent}
     failing = {
         (name, scope.service)
         for name, path in paths.items()
@@ -31,6 +32,7 @@ def without_alternative(router: Router) -> dict[str, set[ServiceKey]]:
                 for name in (*summary.active, *summary.standby)
                 if name not in summary.causes and name not in summary.failing_members
                 if name not in poor and (name, key) not in failing
+                if name not in lossy or not lossy[name].affects(key)
             ]
             for name in summary.active:
                 movable = name not in summary.members
@@ -45,9 +47,10 @@ def overloaded(router: Router, lossy: str) -> set[ServiceKey]:
     Timeouts in another remote cluster prove nothing, because its loss may not be measured yet.
     """
     local = router.paths.get(router.local_cluster, DataPath())
+    loss = router.paths.get(lossy, DataPath()).loss
     return {
         key
-        for key in local.congested
+        for key in filter(loss.affects, local.congested)
         if any(lossy in summary.active for summary in router.summaries.get(key, {}).values())
     }
 

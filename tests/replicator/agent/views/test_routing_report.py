@@ -2,9 +2,10 @@
 
 import pytest
 
-from clusters.model import Endpoint, Port
+from clusters.model import Endpoint, Port, ServiceKey
 from replicator.cli.status import summary
 from replicator.diagnosis.findings import assess, notices_of
+from replicator.routing.model import DataPath, Loss, Reachability
 from tests.replicator.agent.views.reports import status_of
 from tests.support.routing_harness import RoutingHarness
 
@@ -63,3 +64,15 @@ def test_a_cluster_has_an_alternative_only_if_another_serves_each_port(ports_in_
     paths = status_of(region)["routing"]["paths"]
     sole = {path["cluster"]: path["without_alternative"]["names"] for path in paths}
     assert sole == {"west": needed, "north": []}
+
+
+@pytest.mark.parametrize(
+    ("namespaces", "needed"), [([], ["shop/cart"]), (["shop"], ["shop/cart"]), (["ci"], [])]
+)
+def test_a_lossy_cluster_is_an_alternative_for_the_services_that_lose_nothing(namespaces, needed):
+    region = RoutingHarness()
+    region.service()
+    loss = Loss(20, services=tuple(ServiceKey(one, "cart") for one in namespaces))
+    region.router.set_paths({"north": DataPath(Reachability.REACHABLE, loss=loss)})
+    paths = {path["cluster"]: path for path in status_of(region)["routing"]["paths"]}
+    assert paths["west"]["without_alternative"]["names"] == needed
