@@ -19,6 +19,11 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_o
 def site(stock):
     with node_agents.switched(stock.values(), on=False):
         yield Site(stock)
+    # Conntrack keeps the connections that clients abandoned in an outage for five minutes, and a
+    # later test's drain would wait for them. conntrack exits with 1 if nothing matches.
+    east = stock["east"]
+    delete = f"conntrack --delete --orig-src {servers.address(east, 'clients')} || [ $? = 1 ]"
+    east.run("ip", "netns", "exec", east.addresses.namespace, "sh", "-c", delete)
 
 
 @pytest.mark.covers("PM10")
