@@ -87,7 +87,7 @@ class Survey:
                 endpoint.socket,
                 full_handshake=self._probes.scope().full_handshake,
             )
-            lossy = bool(self._found(path).loss.percent)
+            lossy = self._found(path).loss.affects(endpoint.service)
             views.record(endpoint.socket, results, self._clock.wall_ns(), lossy=lossy)
         if views.has_suspects and self._extra_rounds < _EXTRA_ROUNDS:
             self._turns.appendleft(path)

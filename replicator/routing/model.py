@@ -187,7 +187,7 @@ class DataPath:
     unanswered: bool = False
     """Probes have been sent for a while, and the cluster has never accepted one."""
     survivors: frozenset[VerdictScope] = frozenset()
-    """The endpoints without pods that answer although the cluster is unreachable."""
+    """The endpoints without pods that answer although their cluster or zone is unreachable."""
 
     @property
     def set_aside(self) -> frozenset[VerdictScope]:

@@ -34,8 +34,8 @@ class Outages:
             partial = places or condition.unreachable_addresses
             if partial and outage_of(inputs.key, condition).rank < Rank.UNREACHABLE:
                 self._apply(name, condition)
-            elif condition.survivors and name in inputs.endpoints:
-                self._keep_survivors(name, condition.survivors)
+            if condition.survivors and name in inputs.endpoints:
+                self._keep_survivors(name, condition)
 
     def cause(self, cluster: str) -> Reason:
         """Return whether a zone, a node or only pods are unreachable in an affected cluster."""
@@ -43,10 +43,18 @@ class Outages:
             return Reason.ZONE_UNREACHABLE
         return Reason.NODE_UNREACHABLE if cluster in self.nodes else Reason.ENDPOINT_UNREACHABLE
 
-    def _keep_survivors(self, name: str, survivors: frozenset[str]) -> None:
-        """Narrow an unreachable cluster, which is a last resort, to the endpoints that answer."""
-        inputs = self.inputs
-        alive = (one for one in inputs.endpoints[name] if one.ready and one.address in survivors)
+    def _keep_survivors(self, name: str, condition: Condition) -> None:
+        """Narrow an unreachable cluster or zone, as a last resort, to the endpoints that answer.
+
+        A survivor in a dead zone is still ready here only if its cluster has nothing better.
+        """
+        inputs, survivors = self.inputs, condition.survivors
+        alive = (
+            one
+            for one in inputs.endpoints[name]
+            if one.ready and one.address in survivors
+            if condition.unreachable or one.zone in condition.unreachable_zones
+        )
         served = {family_of(inputs, one.family) for one in alive if _is_usable(inputs, one)}
 
         def narrowed(one: Endpoint) -> Endpoint:

@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from testbed.world.actions import Actions
-from testbed.world.cluster import NODES
+from testbed.world.cluster import NODES, Cluster
+from testbed.world.network import Fault
 from testbed.world.schedule import Schedule, Step
 from tests.explorer.bystander import experience
 from tests.explorer.runner import in_world
@@ -75,3 +76,29 @@ def test_a_new_leader_keeps_an_unprobed_service_off_a_lost_cluster_whose_machine
     services = {"web": "/abc/a", "sql": "/abc/a", "api": "/abc/"}
     seen = lose_all_but_the_machines(services, ["b1", "b2"], "20 leader east stop new-disk")
     assert 0 < seen["sql", "failing"] <= 3
+
+
+@pytest.fixture
+def external_address_in_web(monkeypatch):
+    """The first endpoint of ``web`` names its zone, but no node, and no fault reaches it."""
+    covers, set_state = Fault.covers, Cluster.set_state
+
+    def publish(cluster, pods, *arguments):
+        for pod in pods:
+            if pod.service == "web" and not any(one.is_machine for one in cluster.pods):
+                pod.is_machine = True
+        set_state(cluster, pods, *arguments)
+
+    def covers_only_pods(fault, source, pod):
+        return not pod.is_machine and covers(fault, source, pod)
+
+    monkeypatch.setattr(Cluster, "set_state", publish)
+    monkeypatch.setattr(Fault, "covers", covers_only_pods)
+
+
+@pytest.mark.usefixtures("external_address_in_web")
+@pytest.mark.parametrize("probed", [{"web": "/aaabb/"}, {"web": "/aaa/", "pay": "/aab/"}])
+def test_all_services_leave_the_pods_of_a_dead_zone_that_an_external_address_names(probed):
+    seen = play(probed | {"sql": "/ab/"}, [], "14 drop west zone=a 60")
+    assert 0 < seen["sql", "failing"] <= 4
+    assert 0 < seen["web", "failing"] <= 5

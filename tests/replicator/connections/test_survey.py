@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from clusters.model import Endpoint, Port
+from clusters.model import Endpoint, Port, ServiceKey
 from replicator.connections.survey import Probes, Survey
 from replicator.node_agent import connects
 from replicator.node_agent.connects import Connects, RefusedError
@@ -255,3 +255,11 @@ async def test_a_healthy_node_makes_five_connects_a_minute_and_causes_no_write()
 async def test_a_single_node_makes_no_connect():
     east = Fleet(1)
     assert (await east.findings(60), east.dials, east.permitted()) == ([], [], {})
+
+
+@in_virtual_time
+async def test_loss_at_another_service_does_not_delay_the_naming_of_a_node():
+    east = Fleet()
+    east.paths = {"west": DataPath(loss=Loss(60, services=(ServiceKey("ci", "runner"),)))}
+    east.block({"n1"}, WEST)
+    assert await east.findings(70) == ["node n1 cannot reach cluster west, unlike 2 other nodes"]
