@@ -88,6 +88,19 @@ def test_the_comparison_with_etcd_repeats_the_benchmark_and_names_its_release():
     assert all(f"release {release}" in page for page in (README, INDEX))
 
 
+def test_the_comparison_with_envoy_repeats_every_row_of_the_benchmark_and_names_its_release():
+    page = (ROOT / "docs/concepts/comparison.md").read_text("utf-8")
+    dark, errors = (
+        [row.split(" | ") for row in re.findall(r"^\| (.*\d) \|$", table, re.MULTILINE)]
+        for table in re.findall(r"<!-- table.*?<!-- end -->", page, re.DOTALL)
+    )
+    section = README.split("## Compared with")[1].split("\n## ")[0]
+    assert len(dark) == 5
+    for (path, _, failed, affected, _), (_, _, rejected, *_) in zip(dark, errors, strict=True):
+        assert f"| {path} | {failed} | {affected} | {rejected} |" in section
+    assert "release " + re.search(r"Release: (\S+)\.", page)[1] in section
+
+
 def test_shell_examples_have_no_comments_which_zsh_would_pass_as_arguments():
     commented = [
         f"{page.name}: {line}"
