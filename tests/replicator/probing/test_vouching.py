@@ -29,7 +29,7 @@ def endpoints(net, kinds):
         (["external"], ["node port"], "silent", False, False),
         (["node port"], ["external"], "silent", True, True),
         (["node port"], ["pod"], "silent", False, False),
-        (["external", "pod"], ["pod"], "silent", True, True),
+        (["external", "pod"], ["pod"], "silent", True, False),
     ],
 )
 def test_endpoint_vouches_for_a_place_unless_surer_ones_decide(
