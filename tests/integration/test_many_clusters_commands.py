@@ -41,7 +41,8 @@ async def test_commands_ask_sixteen_clusters_at_a_time(world, capsys):
         done = await command(world, capsys, *arguments, "-o", "json")
         assert max(counts) == 16, arguments
         assert done.document["complete"], done.out
-    counts, drain = hold_queries(world, 16), {"cluster": "c0", "service": None, "order": 1}
+    counts = hold_queries(world, 16)
+    drain = {"cluster": "c0", "service": None, "order": 1, "told": [], "untold": []}
     await world.operate(lambda agent: wait_for(agent, drain, 0))
     assert (max(counts), len(counts)) == (16, 19)
 
