@@ -1,4 +1,4 @@
-# A cluster stays the nearest when its last probed service is gone, also for fresh agents.
+# A cluster stays the nearest when only a service that blocks probes is left there.
 services: {pay: a/cc/c, vault: /ca/cb}
 steps:
 - 1 annotate east vault failover=nearest
