@@ -5,6 +5,7 @@ import pytest
 from testbed.install import outages, scenarios, xds
 from testbed.install.clusters import RECOVERY
 from testbed.install.load import FAILED
+from testbed.install.shop import SHOP
 from testbed.install.traffic import sending
 from testbed.install.workload import HEALTHY, SCOPE, WITHOUT_EAST, WITHOUT_NORTH
 from testbed.waiting import wait_for
@@ -134,8 +135,11 @@ def test_envoy_leaves_a_dark_region_while_the_api_server_is_down(measured, east,
 
 
 @pytest.mark.covers("PM13")
+@pytest.mark.usefixtures("clusters")
 def test_traffic_survives_the_loss_of_the_zone_with_the_leader_and_all_pods(traffic, east, west):
     spared, lost = east.nodes
+    # The shop's exported pod may run in the spared zone. The fixture ``clusters`` restores it.
+    east.kubectl(*SHOP, "delete", "deployment/cart", "--cascade=foreground")
     with scenarios.own_zone_goes_dark(east):
         traffic.settles({"local": {FAILED}})
         diagnosed(west, pods_unreachable(east))
