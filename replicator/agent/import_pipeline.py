@@ -256,11 +256,12 @@ class ImportPipeline:
 
         ``bulk`` marks a snapshot or part of a large commit, which must not delay live changes.
         """
+        unreadable = self._others.update_unreadable(origin)
         # Other elements, such as exports, can affect how every cluster's endpoints are imported.
         prefix = endpoint_prefix(origin)
         if redefined := touched(one for one in changes if not one.element.startswith(prefix)):
             self.router.touch(redefined)
-        if unreadable := self._others.update_unreadable(origin):
+        if unreadable:
             services = {*services, *unreadable}
             self.router.touch(unreadable)
         if self.inventory.staleness.unconfirmed or not self.router.current:

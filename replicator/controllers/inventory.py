@@ -221,10 +221,10 @@ class Inventory:
     def review(self, now: float) -> list[str]:
         """Update staleness; return the clusters whose services must be routed again."""
         if not self.listed and all(c.health().synced for c in (self.source, self.target) if c):
-            self.listed = True
             for key in () if self.target is None else self.target.owned_services():
                 self.defects.attempt("indexing slices", key, partial(self._index_slices, key))
             self.staleness.acquaintance.presume(self.written_clusters())
+            self.listed = True
         remembered = (*self.written_clusters(), *self.staleness.silent_since)
         heard_at: dict[str, float | None] = {
             name: None for name in remembered if not self.others.dropped(name)

@@ -86,7 +86,7 @@ class Agents(AgentHarness):
     def config(self, name: str) -> dict[str, Any]:
         schedule = self._world.schedule
         advertise = "nodes" if name in schedule.node_ports else "pods"
-        orders = ORDERS if name in schedule.clients else None
+        orders = ORDERS if schedule.node_agents and name in schedule.clients else None
         return super().config(name) | {
             "source": {"kind": "kubernetes", "advertise": advertise},
             "target": {"mode": "mcs", "fallback": schedule.fallback, "node_agents": orders},

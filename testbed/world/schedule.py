@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field
-from typing import NamedTuple, Self
+from typing import Literal, NamedTuple, Self
 
 import yaml
 
@@ -31,6 +31,8 @@ class Profile(NamedTuple):
         return not (self.skipped or self.clients_only)
 
 
+CROWD = tuple(f"app{number}" for number in range(60))
+"""Ordinary services with which a schedule can fill its namespace."""
 PROFILES = {
     "web": Profile("selector"),
     "pay": Profile("selector", second_port=True),
@@ -42,6 +44,7 @@ PROFILES = {
     "broker": Profile("selector", publishes_unready=True),
     "etcd": Profile("import", publishes_unready=True, headless=True),
     "nats": Profile("selector", headless=True),
+    **dict.fromkeys(CROWD, Profile("selector")),
 }
 
 
@@ -70,10 +73,10 @@ class Schedule:
     seed: int = 0
     """Determines latencies, lost packets and the agents' jitter."""
     clients: tuple[str, ...] = ("east",)
-    """The clusters that probe, close connections and are judged."""
+    """The clusters that probe and are judged."""
     node_ports: tuple[str, ...] = ()
     families: tuple[str, ...] = ("IPv4",)
-    fallback: bool = False
+    fallback: bool | Literal["auto"] = False
     reuse_addresses: bool = False
     standby: bool = False
     """Whether each leader has a standby on another node, which repeats probes for it."""
@@ -81,6 +84,7 @@ class Schedule:
     """Like ``services``, for headless Services. Only their pods' DNS names are judged."""
     machines: tuple[str, ...] = ()
     """Hosts such as ``west/b1`` whose endpoints name no node or pod, as in hand-written slices."""
+    node_agents: bool = True
 
     @classmethod
     def parse(cls, text: str) -> Self:

@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from clusters.model import ServiceKey
 from replicator.probing.congestion import Congestion
 from replicator.probing.reachability import Result
 from replicator.routing.model import VerdictScope
@@ -15,7 +16,7 @@ from tests.replicator.probing.service_paths import (
     others,
     simulated,
 )
-from tests.replicator.probing.zone_layouts import services
+from tests.replicator.probing.zone_layouts import services, spread
 from tests.support.probing import CART, SimulatedPath, losing, pods
 from tests.support.slow_cases import slow_after_first
 
@@ -106,6 +107,19 @@ def test_surge_at_too_many_local_services_to_measure_each_counts_for_all():
     path.monitor.headroom.may_get_traffic = True
     assert congested(losing(path, 0.5).run(15)) == set(published)
     assert not path.run(20).monitor.path.loss.percent
+
+
+@pytest.mark.parametrize("may_get_traffic", [True, False])
+def test_surge_in_one_large_namespace_counts_for_most_of_it_only_while_traffic_may_move_there(
+    may_get_traffic,
+):
+    idle = {ServiceKey(f"team{n % 2}", f"app{n}"): spread(net=100 + n) for n in range(12)}
+    path = SimulatedPath(services(60) | idle, probe_services=True).run(20)
+    path.monitor.schedule.limits.urgent_rate = 20
+    path.monitor.headroom.may_get_traffic = may_get_traffic
+    losing(path, 0.6, which=lambda target: target.kind.service not in idle).run(15)
+    assert (len(congested(path)) > 30) == may_get_traffic
+    assert congested(path).isdisjoint(idle)
 
 
 def test_returning_cluster_is_unchecked_until_its_dead_nodes_have_verdicts():
