@@ -115,7 +115,7 @@ explore: $(STAMP) ## Check the failover guarantees under random faults (ARGS="0-
 exhaustive: $(STAMP) ## Check every interleaving of small scenarios
 	$(PY) -m tests.exhaustive $(ARGS)
 
-mutants: $(STAMP) ## Remove each replication rule and require a test to fail
+mutants: $(STAMP) ## Remove each replication rule and cache invalidation, and require a test to fail
 	$(PY) -m pytest -n auto tests/project/test_mutants.py $(ARGS)
 
 fuzz: $(STAMP) ## Fuzz the parsers (ARGS="--seconds 3600 frame")

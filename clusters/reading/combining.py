@@ -172,7 +172,7 @@ def _changed_claims(before: Mapping[Any, Reading], after: Mapping[Any, Reading])
     removed, added = list[Claim](), list[Claim]()
     for name in {**before, **after}:
         old, new = before.get(name, _EMPTY), after.get(name, _EMPTY)
-        if old is not new:
+        if old is not new:  # rule combination
             delta = difference(old.claims, new.claims, _ADDRESS)
             removed += delta.removed
             added += delta.added

@@ -60,7 +60,7 @@ class Deferred:
         theirs = other._content if isinstance(other, Deferred) else other  # noqa: SLF001 - this class
         if isinstance(self._content, Reading):
             return self._content.has_same_content(parsed(other))
-        if self._content == theirs:
+        if self._content == theirs:  # rule unparsed slice
             return True
         new = orjson.loads(self._content)
         if isinstance(theirs, Reading):

@@ -34,7 +34,7 @@ class PodAddresses:
             for index in (self.pods, self._written):
                 holders = index.get(address, {})
                 if holders.pop(named, None) is not None and not holders:
-                    del index[address]
+                    del index[address]  # rule pod addresses
         affected: set[ServiceKey] = set()
         for address, name in after.items() - before.items() if before else after.items():
             (self._written if owner else self.pods).setdefault(address, {})[named] = name

@@ -104,7 +104,7 @@ class PlanCache:
 
     def _drop(self, name: str) -> None:
         del self._read[name]
-        self._unsettle(name)
+        self._unsettle(name)  # rule planned slice
         self.batches.discard(name)
 
     def confirm(self, manifest: Manifest) -> bool:

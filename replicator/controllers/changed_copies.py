@@ -31,7 +31,7 @@ class LocalSpecs:
         if not any(spec):
             return True
         self._specs[local.key] = spec
-        return spec != before
+        return spec != before  # rule local spec
 
     def forget(self, key: ServiceKey) -> None:
         """Drop a service that no cluster shares."""
@@ -73,7 +73,7 @@ class OwnObjects:
             self._final.discard(key)
             return ObjectChange(None, is_expected=False)
         is_expected = (
-            key in self._final
+            key in self._final  # rule own objects
             and len(old) == len(new)
             and all(self._renderer.confirm(key, one) for one in new)
         )

@@ -198,7 +198,9 @@ class Inventory:
     ) -> Merged | None:
         """Merge the exports again only if they or the import changed, and not for every pod."""
         last = self._merges.pop(key, None)
-        if last is not None and last.manifest is manifest and last.exports == exports:
+        if (
+            last is not None and last.manifest is manifest and last.exports == exports
+        ):  # rule exports
             self._merges[key] = last
             return last.merged
         since = exporters_since(manifest)

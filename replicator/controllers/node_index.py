@@ -30,7 +30,7 @@ class NodeIndex:
         """Forget a service."""
         self._unknown.pop(key, None)
         for services in self._nodes.values():
-            services.pop(key, None)
+            services.pop(key, None)  # rule node index
 
     def services_on(self, cluster: str, nodes: Iterable[str]) -> set[ServiceKey]:
         """Return the services that have an endpoint on one of these nodes of a cluster."""

@@ -110,7 +110,7 @@ class OwnSlices:
         for cluster in new - old:
             self.services.setdefault(cluster, set()).add(key)
         for cluster in old - new:
-            self.services[cluster].discard(key)
+            self.services[cluster].discard(key)  # rule own slices
             if not self.services[cluster]:
                 del self.services[cluster]
         return slices

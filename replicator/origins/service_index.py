@@ -209,7 +209,7 @@ class ServiceIndex:
         return found
 
     def _revise(self, keys: Iterable[ServiceKey]) -> None:
-        revision = object()
+        revision = object()  # rule remote read
         for key in keys:
             if self.has(key):
                 self._revisions[key] = revision

@@ -97,7 +97,7 @@ class ResourceCache:
             texts.append(WILDCARD)
         for text in texts:
             entry = self._entries[text]
-            entry.rendered.clear()
+            entry.rendered.clear()  # rule xds resource
             for watcher in entry.watchers:
                 watcher(text)
 

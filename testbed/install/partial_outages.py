@@ -49,6 +49,24 @@ def service_is_blocked(remote: Cluster) -> Iterator[float]:
 
 
 @contextmanager
+def one_zone(cluster: Cluster) -> Iterator[None]:
+    """Put both nodes of a cluster in one zone, so that the loss of a node is not that of a zone."""
+    first, second = cluster.nodes
+
+    def move(zone: str) -> None:
+        label = f"topology.kubernetes.io/zone={zone}"
+        cluster.kubectl("label", "node", second.name, label, "--overwrite")
+        # The EndpointSlice controller reads a node's labels only when it updates a Service.
+        cluster.kubectl("annotate", "services", "-A", "--all", f"test/zone={zone}", "--overwrite")
+
+    move(first.zone)
+    try:
+        yield
+    finally:
+        move(second.zone)
+
+
+@contextmanager
 def local_zone_goes_dark(local: Cluster, *, with_leader: bool) -> Iterator[float]:
     """Disconnect the second local node, which runs one of the two local servers."""
     spared, lost = local.nodes

@@ -13,17 +13,21 @@ from contextlib import contextmanager
 from itertools import combinations, count
 from math import ceil
 
+from clusters.clock import race
 from replicator.origins.decisions import Setting, Subject
 from testbed.world.cluster import PROXIED_NAMES, Cluster, Pod, cluster_of
+from testbed.world.edits import Edit
 from testbed.world.kubernetes import NAMESPACE
 from testbed.world.neighbour import Neighbour
 from testbed.world.network import Fault, Impairment, NamespaceFault
+from testbed.world.readers import Prometheus, Reader, RestEnvoy, XdsClient, ask
 from testbed.world.schedule import CLUSTERS, PROFILES, Step
 from testbed.world.world import Episode, World
 
 _START_SECONDS, _PRE_STOP_SECONDS = 2, 6
 _CHURN_SECONDS = 10
-_WITHIN_A_CONDITION = {"expect", "leader", "silence", "api", "limit", "reject"}
+_REQUESTS = ("ask", "poll", "subscribe")
+_WITHIN_A_CONDITION = {"expect", "leader", "silence", "api", "limit", "reject", *_REQUESTS}
 """The steps that change nothing about which routes are best."""
 _DRAIN_OPTIONS = {
     "plain": {},
@@ -58,6 +62,44 @@ class Actions:
     async def neighbour(self, cluster: Cluster, mistake: str, *words: str) -> None:
         """Add a namespace whose team makes a mistake."""
         await getattr(Neighbour(self._world, next(self._neighbours)), mistake)(cluster, *words)
+
+    async def edit(self, cluster: Cluster, service: str, change: str, seconds: str) -> None:
+        """Make one of the changes in ``edits``, unless the Service is deleted."""
+        if cluster.workloads[service].exists:
+            for observer in self._world.on_edit:
+                observer()
+            with getattr(Edit(self._world, cluster, service), change)():
+                await self._clock.sleep(float(seconds))
+
+    # Read-only requests
+
+    async def ask(self, cluster: Cluster, query: str, service: str, about: str) -> None:
+        """Send one query of the operator API. ``replicator export`` sends ``routed``."""
+        if self._agents.leads(cluster.name):
+            await ask(self._agents[cluster.name], query, service, about)
+
+    async def poll(
+        self, cluster: Cluster, service: str, client: str, period: str, seconds: str
+    ) -> None:
+        """Poll one service or ``all``, as ``prometheus`` or as Envoy's ``rest`` client."""
+        kind = {"prometheus": Prometheus, "rest": RestEnvoy}[client]
+        reader = kind(self._world, cluster.name, _selected(cluster, service))
+        reader.period = float(period)
+        await self._read(reader, seconds)
+
+    async def subscribe(self, cluster: Cluster, service: str, types: str, seconds: str) -> None:
+        """Follow the ``endpoints`` of one service or ``all`` by xDS, or the ``clusters`` too."""
+        reader = XdsClient(self._world, cluster.name, _selected(cluster, service))
+        reader.wants_clusters = {"endpoints": False, "clusters": True}[types]
+        await self._read(reader, seconds)
+
+    async def _read(self, reader: Reader, seconds: str) -> None:
+        self._world.readers.append(reader)
+        reading = asyncio.create_task(reader.run())
+        await race(reading, self._clock.sleep(float(seconds)))
+        self._world.readers.remove(reader)
+        if not reading.cancelled():
+            reading.result()
 
     # Workloads
 
@@ -332,6 +374,10 @@ class Actions:
         fault.ended_at = self._clock.now
         network.faults.remove(fault)
         network.past_faults.append(fault)
+
+
+def _selected(cluster: Cluster, service: str) -> list[str]:
+    return list(cluster.workloads) if service == "all" else [service]
 
 
 def _previous_zones(pods: Sequence[Pod]) -> list[str]:

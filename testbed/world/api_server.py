@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from random import Random
 from typing import NoReturn, Self
@@ -187,6 +188,14 @@ class ApiServer:
     def end_watches(self) -> None:
         for response in list(self._watches):
             self._end_watch(response)
+
+    @contextmanager
+    def expiring_watches(self) -> Iterator[None]:
+        """Withhold all changes from the open watches, and then make their clients list again."""
+        watches, self._watches = self._watches, {}
+        yield
+        for response in watches:
+            response.end(_line("ERROR", {"kind": "Status", "code": 410, "reason": "Expired"}))
 
     def _end_watch(self, response: _Response) -> None:
         if kind := self._watches.pop(response, None):

@@ -185,7 +185,7 @@ class Cluster:
             self.store.remove("Service", NAMESPACE, service)
             self.store.remove("ServiceExport", NAMESPACE, service)
             return
-        metadata, spec = {"namespace": NAMESPACE, "name": service}, self._spec(service)
+        metadata, spec = {"namespace": NAMESPACE, "name": service}, self.spec(service)
         annotations = workload.annotations | {"global": "true"}
         if profile.headless:
             spec["clusterIP"], annotations["hostnames"] = "None", "true"
@@ -199,7 +199,7 @@ class Cluster:
             self.store.put({"kind": "ServiceExport", "metadata": metadata})
         self.store.put({"kind": "Service", "metadata": metadata, "spec": spec})
 
-    def _spec(self, service: str) -> Manifest:
+    def spec(self, service: str) -> Manifest:
         ports = [{"name": MAIN_PORT, "port": self.workloads[service].port, "targetPort": MAIN_PORT}]
         if PROFILES[service].second_port:
             ports.append({"name": "admin", "port": _SECOND_PORT})

@@ -43,6 +43,10 @@ class World:
         self.agents = Agents(folder, self)
         self.nodes = {name: ClientNode(self, self.clusters[name]) for name in schedule.clients}
         self.episodes = []
+        self.readers = []
+        """The xDS and discovery clients that are running."""
+        self.on_edit = []
+        """Each is called before a change that the model does not follow; see ``edits``."""
         self.condition_since = 0.0
         """When a step that concerns pods, paths, loads or policies last began or ended."""
 

@@ -13,13 +13,15 @@ steps interact. The seed's remainder selects a style:
 - The ``load_stories`` do the same with pods that can be full. Half of them stay alone later too.
 - The ``environment_stories`` vary west's API server, hosts and tenants.
 
-After the first round, the other styles may have a load, a standby or an impaired node.
+After the first round, the other styles may have a load, a standby or an impaired node. The first
+round has node agents and no requests, and later rounds draw both; see ``installations``.
 """
 
 from random import Random
 
 from testbed.world.schedule import CLUSTERS, Schedule, Step
 from tests.explorer.environment_stories import ENVIRONMENT_STORIES, MACHINES, EnvironmentStories
+from tests.explorer.installations import installed
 from tests.explorer.load_stories import LOAD_STORIES, LoadStories
 from tests.explorer.stories import STORIES, Stories
 
@@ -51,7 +53,8 @@ def style_of(seed):
 
 
 def draw(seed):
-    return _Generator(seed).schedule()
+    schedule = _Generator(seed).schedule()
+    return schedule if seed < len(STYLES) else installed(schedule)
 
 
 class _Generator:

@@ -4,7 +4,15 @@ from dataclasses import replace
 
 from testbed.world.schedule import Schedule
 
-_OPTIONS = ("clients", "families", "node_ports", "fallback", "reuse_addresses", "standby")
+_OPTIONS = (
+    "clients",
+    "families",
+    "node_ports",
+    "fallback",
+    "reuse_addresses",
+    "standby",
+    "node_agents",
+)
 
 
 def minimize(schedule, fails):

@@ -17,6 +17,7 @@ from testbed.world.world import World
 from tests.explorer.oracle.alarms import Alarms
 from tests.explorer.oracle.clients import ClientOracle
 from tests.explorer.oracle.names import Names
+from tests.explorer.oracle.recomputed import Recomputed
 from tests.explorer.oracle.recovered import Recovered
 
 HISTORIES = {path.stem: path for path in sorted(Path(__file__).parent.glob("histories/*.yaml"))}
@@ -67,6 +68,8 @@ class _Run:
         self._world, self._until, self._violations = world, until, {}
         self._oracles = [ClientOracle(world, name, self._report, excused) for name in world.nodes]
         self._names = [Names(world, name, self._report) for name in world.nodes]
+        self._recomputed = [Recomputed(world, name, self._report) for name in world.nodes]
+        world.on_edit.append(self._stop_judging_clients)
         self._alarms = Alarms(world, self._report)
         self._recovered = Recovered(world, self._report)
 
@@ -74,6 +77,11 @@ class _Run:
         if rule not in self._violations:
             self._violations[rule] = Violation(self._world.clock.now, str(detail))
             self._world.say("!!!", rule, detail)
+
+    def _stop_judging_clients(self):
+        for oracle in self._oracles:
+            oracle.stop()
+        self._oracles, self._names = [], []
 
     async def play(self):
         loop = asyncio.get_running_loop()
@@ -93,14 +101,14 @@ class _Run:
             world.say("ready:", *cluster.pods)
             await world.agents.start(name)
         steps = [asyncio.create_task(perform(step)) for step in world.schedule.steps]
-        node_agents = [asyncio.create_task(node.run()) for node in world.nodes.values()]
+        nodes = world.nodes.values() if world.schedule.node_agents else ()
+        node_agents = [asyncio.create_task(node.run()) for node in nodes]
         world.agents.tasks += steps + node_agents
         await world.clock.sleep(_FIRST_OBSERVATION)
         while not all(step.done() for step in steps):
             await self._observe()
         await self._recovered.settle(self._observe)
-        for oracle in self._oracles:
-            oracle.stop()
+        self._stop_judging_clients()
         for task in node_agents:
             task.cancel()
         await self._recovered.compare_with_fresh_agents()
@@ -114,8 +122,9 @@ class _Run:
         self._world.traffic.tick()
         for name, node in self._world.nodes.items():
             self._world.network.expose_impairments(name)
-            node.connect()
-        for oracle in (*self._oracles, *self._names, self._alarms):
+            if self._world.schedule.node_agents:
+                node.connect()
+        for oracle in (*self._oracles, *self._names, *self._recomputed, self._alarms):
             oracle.tick()
         if self._until and any(rule.startswith(self._until) for rule in self._violations):
             raise _FoundError

@@ -13,6 +13,7 @@ from tests.explorer.runner import HISTORIES, play
 from tests.support.slow_cases import slow_after_first, slow_except_every
 
 SEEDS = range(len(STYLES))
+WITH_DRAWN_INSTALLATIONS = range(len(STYLES), 2 * len(STYLES))
 KNOWN = yaml.safe_load(Path(__file__).with_name("known_violations.yaml").read_text()) or {}
 
 
@@ -28,7 +29,7 @@ def _assert_only_known_violations(schedule, name, options="", *, own_seed=True):
 @pytest.mark.parametrize(
     "offset", [0, pytest.param(1, marks=pytest.mark.slow)], ids=["own-seed", "next-seed"]
 )
-@pytest.mark.parametrize("name", slow_except_every(4, HISTORIES))
+@pytest.mark.parametrize("name", slow_except_every(9, HISTORIES))
 def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
     schedule = Schedule.parse(HISTORIES[name].read_text())
     seed = schedule.seed + offset
@@ -37,9 +38,19 @@ def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
 
 
 @pytest.mark.covers("PM27")
-@pytest.mark.parametrize("seed", slow_except_every(8, SEEDS))
+@pytest.mark.parametrize(
+    "seed", [*slow_except_every(16, SEEDS), *slow_except_every(8, WITH_DRAWN_INSTALLATIONS)]
+)
 def test_a_random_schedule_violates_no_guarantee(seed):
     _assert_only_known_violations(draw(seed), seed)
+
+
+@pytest.mark.slow
+def test_several_schedules_that_ci_plays_notice_a_request_that_breaks_an_index(monkeypatch):
+    bug = PLANTED_BUGS["request-forgets-nodes"]
+    bug.plant(monkeypatch)
+    schedules = map(draw, WITH_DRAWN_INSTALLATIONS[::8])
+    assert sum(bug.rule in play(one, until=bug.rule) for one in schedules) >= 2
 
 
 def test_each_known_violation_belongs_to_a_schedule_that_is_played():

@@ -5,12 +5,13 @@ import time
 import pytest
 
 from testbed.install import additions, outages, partial_outages, scenarios, xds
-from testbed.install.additions import BACKED, DATABASES, ORDERED, PRIMARY, SOLO
+from testbed.install.additions import BACKED, DATABASES, ORDERED, PRIMARY, REMOTE_DATABASE, SOLO
 from testbed.install.clusters import RECOVERY
 from testbed.install.partial_outages import SUPPLIED, WITH_LEADER
 from testbed.install.scenarios import timed
 from testbed.install.traffic import sending
 from testbed.install.workload import HEALTHY, WITHOUT_NORTH, pod_status
+from testbed.nodes import faults
 from testbed.waiting import wait_for
 from tests.install.dead_pod import only_the_dead_pod_loses_its_traffic
 from tests.install.diagnosis import diagnosed, zone_unreachable
@@ -73,6 +74,26 @@ def test_a_pod_that_stops_listening_moves_no_other_service_of_its_zone(
             traffic.settles({"remote": {"c2", "c3"}})
             databases.holds(DATABASES, 10)
             assert {"local", "remote"} <= {one.service for one in traffic.failures(start)}
+
+
+def test_without_node_agents_clients_leave_a_dark_remote_node_after_one_export(
+    deployed, traffic, east, north
+):
+    """Probes skip the database's port, so only the verdict on its node can move it."""
+    assert not east.agents("get", "daemonsets", "--output=name").strip()
+    with (
+        partial_outages.one_zone(north),
+        additions.twenty_services(deployed.values()),
+        additions.databases(deployed.values()),
+        sending(east, DATABASES) as databases,
+    ):
+        databases.settles(DATABASES)
+        databases.holds(DATABASES, partial_outages.PROBE_LEAD)
+        assert REMOTE_DATABASE in east.replicator("export", "prometheus")
+        with faults.node_cut_off(north.nodes[1]):
+            databases.settles({REMOTE_DATABASE: {"west"}})
+            traffic.settles({"remote": {"c2", "c3"}})
+        databases.settles(DATABASES, within=RECOVERY)
 
 
 def test_a_region_that_answers_again_beats_a_dark_one_during_its_recovery_delay(

@@ -23,6 +23,24 @@ SIGNATURES, START, GUARD, VIEW = (
     "replicator/routing/test_withdrawals",
     "replicator/controllers/test_remote_view",
 )
+INVALIDATIONS = (
+    "local service/skip",
+    "unparsed slice/always",
+    "combination/never",
+    "pod addresses/skip",
+    "planned slice/skip",
+    "remote read/always",
+    "exports/last",
+    "own slices/skip",
+    "node index/skip",
+    "held route/skip",
+    "pulled route/skip",
+    "overlap/skip",
+    "local spec/never",
+    "own objects/always",
+    "probe targets/skip",
+    "xds resource/skip",
+)
 MUTANTS = {
     # merge and stamps
     "merge/never": "crdt/test_lww_set::merge_is_commutative",
@@ -87,6 +105,10 @@ MUTANTS = {
     "::an_unknown_cluster_counts_as_a_member_until_the_agent_has_caught_up_with_peers",
     "mass/first": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
     "mass/last": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
+    **dict.fromkeys(
+        INVALIDATIONS,
+        "explorer/test_recomputed::each_cache_equals_its_recomputation_after_its_inputs_change",
+    ),
 }
 """Rule and change (see ``tests/support/mutation.py``): the test that must fail then."""
 

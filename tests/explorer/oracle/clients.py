@@ -1,5 +1,7 @@
 """Applies all guarantees but the sixth to the clients of one cluster."""
 
+from functools import partial
+
 from tests.explorer.oracle.connections import Connections
 from tests.explorer.oracle.goodput import Goodput
 from tests.explorer.oracle.harmless import Harmless
@@ -8,6 +10,7 @@ from tests.explorer.oracle.isolated import Isolated
 from tests.explorer.oracle.outages import Outages
 from tests.explorer.oracle.policy import Policy
 from tests.explorer.oracle.proofs import Proofs
+from tests.explorer.oracle.readers import ReaderOracle, can_be_judged
 from tests.explorer.oracle.served import Served
 from tests.explorer.oracle.suspicions import Suspicions
 from tests.explorer.oracle.truth import Truth
@@ -33,9 +36,13 @@ class ClientOracle:
             outages,
             Served(truth, outages, impairments, report_here, excused),
             self._isolated,
-            self._connections,
+            *([self._connections] if world.schedule.node_agents else ()),
             Policy(truth, outages, suspicions, report_here),
             *(Goodput(truth, outages, impairments, one, report_here, excused) for one in loaded),
+        )
+        self._readers = {}
+        self._judge_reader = partial(
+            ReaderOracle, world, proofs=proofs, suspicions=suspicions, report=report_here
         )
         self._before = self._after = self._backends()
         truth.cluster.store.watchers.append(self._stored)
@@ -44,8 +51,16 @@ class ClientOracle:
     def tick(self):
         for check in self._periodic:
             check.tick()
+        world = self._truth.world
+        for reader in world.readers:
+            if reader.cluster == self._truth.name and can_be_judged(reader, world.schedule):
+                if reader not in self._readers:
+                    self._readers[reader] = self._judge_reader(reader)
+                self._readers[reader].tick()
 
     def stop(self):
+        for oracle in (self._connections, *self._readers.values()):
+            oracle.stop()
         self._truth.cluster.store.watchers.remove(self._stored)
         self._truth.cluster.api.on_write.remove(self._written)
 

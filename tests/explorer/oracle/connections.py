@@ -37,6 +37,9 @@ class Connections:
         self._outlived_route = set()
         """The connections that worked while their backend was off."""
 
+    def stop(self):
+        self._node.on_reset.remove(self._reset)
+
     def turned_off(self, service, backends):
         for backend in backends:
             self._off_since[service, backend] = self._truth.clock.now

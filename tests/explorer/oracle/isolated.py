@@ -20,8 +20,9 @@ _HINDRANCES = ("leader", "silence", "reads", "writes", "slices")
 
 
 class Isolated:
-    def __init__(self, truth, suspicions, report):
+    def __init__(self, truth, suspicions, report, since=0):
         self._truth, self._suspicions, self._report = truth, suspicions, report
+        self._since = max(since, _START_SECONDS)
         self._implicated_at = {}
         """When a fault last gave each service a reason to move."""
 
@@ -31,9 +32,10 @@ class Isolated:
             if any(self._is_implicated(service, cluster) for cluster in CLUSTERS):
                 self._implicated_at[service] = truth.clock.now
 
-    def rerouted(self, service, before, after):
+    def rerouted(self, service, before, after, delay=0):
+        """Judge a change that the clients noticed up to ``delay`` seconds late."""
         truth = self._truth
-        if truth.clock.now > self._settled_at(service):
+        if truth.clock.now - delay > self._settled_at(service):
             change = f"{truth.describe(service, before)} -> {truth.describe(service, after)}"
             self._report("isolated/moved", f"{service}: {change}")
 
@@ -52,7 +54,7 @@ class Isolated:
 
     def _settled_at(self, service):
         """Return when the last operation or fault of a service has had all its effects."""
-        world, times = self._truth.world, [self._implicated_at.get(service, _START_SECONDS)]
+        world, times = self._truth.world, [self._implicated_at.get(service, self._since)]
         for name, cluster in world.clusters.items():
             opening = NODE_PORT_SECONDS if name in world.schedule.node_ports else 0
             times.append(cluster.workloads[service].changed_at + opening)

@@ -58,7 +58,7 @@ class Outages:
         self._in_use = {
             pod
             for service, family in truth.frontends
-            for pod in truth.pods_behind(service, *truth.cluster.backends(service, family))
+            for pod in truth.pods_behind(service, *truth.backends(service, family))
         }
         published = defaultdict(list)
         for service in truth.world.schedule.services:

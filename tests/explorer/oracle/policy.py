@@ -51,7 +51,7 @@ class Policy:
 
     def _judge(self, service, family, offers):
         truth = self._truth
-        backends = truth.cluster.backends(service, family)
+        backends = truth.backends(service, family)
         for rule, cluster, bound in self._defects(service, backends, offers):
             condition = rule, service, family, cluster, truth.changed_at(service)
             if self._timers.held(*condition) >= bound:
@@ -63,7 +63,7 @@ class Policy:
         truth = self._truth
         min_ready = int(truth.cluster.annotation(service, "min-ready") or 1)
         used = {cluster_of(address) for address, _ in backends}
-        if PROFILES[service].kind == "selector":
+        if truth.has_selector(service):
             used.discard(truth.name)  # Kubernetes lists the local pods.
         for name in sorted(used):
             if not truth.is_in_order(name, service):

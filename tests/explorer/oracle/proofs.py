@@ -18,6 +18,12 @@ class Proofs:
         self._truth, self._timers = truth, Timers(truth.clock)
         self._proven_at = {}
 
+    def of_remote_pods(self, truth):
+        """Return the proofs for new clients. Local pods may not have been probed without them."""
+        proofs = Proofs(truth)
+        proofs._proven_at = {k: at for k, at in self._proven_at.items() if k[0] != truth.name}
+        return proofs
+
     def has_port(self, pod):
         """Whether the agent must know a pod, and know that its port accepts probes."""
         truth = self._truth

@@ -66,11 +66,16 @@ class Recovered:
         """A leader without a standby rightly warns of that, but a fresh one only after a while."""
         return self._world.schedule.standby or code != "leader_probes_alone"
 
+    def _has_edited_slices(self, name):
+        """Nothing else in the model reverts a write."""
+        edits = (s for s in self._world.schedule.steps if (s.action, s.cluster) == ("edit", name))
+        return any(step.arguments[1] in {"delete_slice", "empty_slice"} for step in edits)
+
     def _unfinished(self, name):
         """Return what an agent has yet to recover from."""
         parts = self._world.agents[name]
         codes = list(filter(self._counts, (one.code for one in parts.views.health.problems())))
-        if "write_undone" in codes:  # Nothing in the model reverts a write.
+        if "write_undone" in codes and not self._has_edited_slices(name):
             self._report("recovered/blames-another-controller", name)
         paths = [
             path

@@ -19,7 +19,7 @@ def tier(truth, cluster, service):
         return 0
     if cluster == truth.name:
         # Kubernetes lists the pods of a Service with a selector, so `remote` does not apply.
-        return -inf if affinity == "local" or PROFILES[service].kind == "selector" else inf
+        return -inf if affinity == "local" or truth.has_selector(service) else inf
     if order == ["nearest"]:
         return round_trip(truth.name, cluster)
     return order.index(cluster) if cluster in order else len(order)

@@ -26,7 +26,7 @@ class Served:
             alive = list(filter(truth.is_visibly_alive, pods))
             excuses = []
             for family in truth.world.schedule.families:
-                backends = truth.cluster.backends(service, family)
+                backends = truth.backends(service, family)
                 excuses += self._judge_failures(service, family, backends, alive)
                 self._judge_loss(service, backends, alive)
             if excuses:

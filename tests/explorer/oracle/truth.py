@@ -59,8 +59,16 @@ class Truth:
         """Return the ready pods that the clients may use."""
         return [pod for one in self.permitted_clusters(service) for pod in one.ready_pods(service)]
 
+    def backends(self, service, family):
+        """Return the backends that get the clients' new connections."""
+        return self.cluster.backends(service, family)
+
+    def has_selector(self, service):
+        """Whether the clients get a service's local pods from Kubernetes."""
+        return PROFILES[service].kind == "selector"
+
     def is_listed_by_kubernetes(self, pod):
-        return pod.cluster == self.name and PROFILES[pod.service].kind == "selector"
+        return pod.cluster == self.name and self.has_selector(pod.service)
 
     def is_behind_node_port(self, pod):
         return pod.cluster != self.name and pod.cluster in self.world.schedule.node_ports

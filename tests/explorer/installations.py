@@ -1,0 +1,94 @@
+"""Draws the installation that a schedule's faults meet, and who reads from its agents.
+
+The draws have a generator of their own, so they change nothing about a seed's faults.
+"""
+
+from dataclasses import replace
+from random import Random
+
+from replicator.api.queries import QUERIES
+from testbed.world.edits import EDITS
+from testbed.world.schedule import CLUSTERS, CROWD, Step
+
+DEFAULT = {"node_agents": False, "fallback": "auto", "standby": True, "node_ports": ()}
+"""What ``replicator init`` and the chart give."""
+_MANY_SERVICES = 17
+"""The detector cannot measure the overload of each among this many."""
+_POLL_OFFSET = 0.3
+"""A poll just precedes each observation, so that a client's interval is not the agent's delay."""
+
+
+def installed(schedule):
+    """Return the schedule with a drawn installation, requests and, sometimes, edits."""
+    rng = Random(f"installation/{schedule.seed}")
+    if rng.random() < 0.5:
+        schedule = replace(schedule, **DEFAULT)
+    else:
+        schedule = replace(schedule, node_agents=rng.random() < 0.6)
+    steps = _Steps(schedule, rng)
+    lines = [*steps.requests(), *(steps.edits() if rng.random() < 0.2 else ())]
+    if schedule.services and rng.random() < 0.08:
+        schedule = _crowded(schedule)
+    added = map(Step.parse, lines)
+    return replace(schedule, steps=tuple(sorted((*schedule.steps, *added), key=lambda s: s.at)))
+
+
+def _crowded(schedule):
+    """Fill the namespace with services that have the pods, policy and load of the first."""
+    model, placement = next(iter(schedule.services.items()))
+    crowd = CROWD[: _MANY_SERVICES + 1 - len(schedule.services)]
+    copies = [
+        step._replace(arguments=(name, *step.arguments[1:]))
+        for step in schedule.steps
+        if step.action in {"annotate", "load"} and step.arguments[0] == model
+        for name in crowd
+    ]
+    services = schedule.services | dict.fromkeys(crowd, placement)
+    return replace(schedule, services=services, steps=(*schedule.steps, *copies))
+
+
+class _Steps:
+    def __init__(self, schedule, rng):
+        self._rng, self._clients = rng, schedule.clients
+        self._services = [*schedule.services, *schedule.members]
+        self._end = int(max(40, *(step.at for step in schedule.steps))) + 15
+
+    def _pick(self, *choices):
+        return self._rng.choice(choices)
+
+    def requests(self):
+        """A second request can repair what the first one broke, so many schedules have only one."""
+        amount = self._pick("none", "one", "one", "many", "many")
+        if amount == "one":
+            yield self._pick(self._query("routed"), self._poll(1, 0.5), self._subscription(0.5))
+        elif amount == "many":
+            yield from map(self._query, self._rng.choices(list(QUERIES), k=12))
+            yield self._pick(self._poll(1), self._subscription())
+            yield self._pick(self._poll(self._pick(5, 15, 30)), self._subscription(5))
+
+    def _query(self, name):
+        at, cluster = self._rng.uniform(0, self._end), self._pick(*self._clients)
+        service, about = self._pick(*self._services), self._pick(*CLUSTERS)
+        return f"{at:.1f} ask {cluster} {name} {service} {about}"
+
+    def _poll(self, period, seconds=None):
+        return self._reader("poll", f"{self._pick('prometheus', 'rest')} {period}", seconds)
+
+    def _subscription(self, seconds=None):
+        return self._reader("subscribe", self._pick("endpoints", "endpoints", "clusters"), seconds)
+
+    def _reader(self, action, how, seconds):
+        """A reader without ``seconds`` wants all services, and stays."""
+        at = self._rng.randrange(self._pick(14, self._end))
+        service = self._pick("all", *self._services) if seconds else "all"
+        words = action, self._pick(*self._clients), service, how, seconds or self._end - at
+        return f"{at + _POLL_OFFSET} {' '.join(map(str, words))}"
+
+    def edits(self):
+        """Some Services opt in late, and then something changes every few seconds."""
+        late = [(0, "opt_out")] * self._pick(0, 1, 2)
+        times = [self._rng.uniform(5, self._end) for _ in range(self._end // 5)]
+        for at, edit in (*late, *((at, self._pick("opt_out", *EDITS)) for at in times)):
+            cluster, service = self._pick("east", *CLUSTERS), self._pick(*self._services)
+            seconds = 3 if edit == "expire_watches" else self._pick(0.01, 6, 12, 25)
+            yield f"{at:.1f} edit {cluster} {service} {edit} {seconds}"
