@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from enum import Enum, auto
+from collections.abc import Collection, Iterator, Sequence
+from enum import IntEnum, auto
+from math import inf
+from typing import NamedTuple
 
 from clusters.model import ChangeOp, Manifest, Priority, SliceChange
 from clusters.names import LABEL_SOURCE_CLUSTER, source_cluster_of, text_of
@@ -30,18 +32,59 @@ _DEAD = UNREACHABLE_REASONS | {
 }
 
 
-class _Effect(Enum):
-    """The effect of a slice write on the traffic."""
+class Phase(IntEnum):
+    """When a slice is written. Deletions follow all other writes, again in this order.
+
+    A slice may be the last record of its endpoints, so its replacement is created first.
+    """
+
+    TURN_ON = auto()
+    """Gives clients endpoints before any are taken away."""
+    RESTORE_FALLBACK = auto()
+    """Adds a fallback that clients use at once, because they have no working endpoint."""
+    LEAVE_DEAD = auto()
+    """A failover does not wait for the rollouts of other clusters, of which there may be many."""
+    ROLL_OUT = auto()
+    """The rollouts that are less urgent than that failover. The others count as ``TURN_ON``."""
+    LEAVE_WORKING = auto()
+    """A drain or the like waits for all rollouts, or it could move clients to deleted pods."""
+    ADD_FALLBACK = auto()
+    """A new fallback is written before the old one is removed."""
+    OTHER = auto()
+
+
+class _Effect(IntEnum):
+    """The effect of a slice write on the traffic. It orders one cluster's ``TURN_ON`` writes."""
 
     TURNS_ON = auto()
-    REPLACES_PODS = auto()
-    """Turns endpoints on, but adds no capacity, in a slice that keeps serving without the write."""
     MOVES_WITHIN = auto()
     """Both turns endpoints on and moves traffic off others, as for a new pod and a dead zone."""
+    REPLACES_PODS = auto()
+    """Turns endpoints on, but adds no capacity, in a slice that keeps serving without the write."""
     MOVES_OFF = auto()
     """Takes endpoints that are in use away from a cluster or a part of it that is set aside."""
     ADDS_FALLBACK = auto()
     OTHER = auto()
+
+
+_GAINS = {Phase.TURN_ON, Phase.RESTORE_FALLBACK}
+_LEAVES = {Phase.LEAVE_DEAD, Phase.LEAVE_WORKING}
+_MOVES = {_Effect.MOVES_OFF, _Effect.MOVES_WITHIN}
+
+
+class _Write(NamedTuple):
+    change: SliceChange
+    position: int
+    """Its place in the plan."""
+    cluster: str
+    old: Manifest
+    effect: _Effect
+
+    @property
+    def removed(self) -> int:
+        """The number of ready endpoints that the write takes away."""
+        new = {} if self.change.op is ChangeOp.DELETE else self.change.manifest
+        return len(ready_addresses(self.old) - ready_addresses(new))
 
 
 def ordered(
@@ -52,76 +95,85 @@ def ordered(
     writes_local: bool,
     impaired: Collection[str] = (),
 ) -> list[SliceChange]:
-    """Put the writes that turn endpoints on before all other slice writes, and set priorities.
+    """Sort the writes of slices by :class:`Phase`, and set their priorities.
 
     ``slices`` are the output's existing slices. ``writes_local`` is false if Kubernetes supplies
-    the local endpoints. Writes of other kinds keep their places. A new fallback is written before
-    the old one is removed; neither write is urgent while clients have a ready endpoint.
-    A failover does not wait for the rollouts of other clusters, of which there may be many.
-    Leaving pods that may still work does, because it could move their clients to deleted ones.
+    the local endpoints. Writes of other kinds keep their places.
     The ``impaired`` clusters have a dead zone, whose former pods an outdated slice may still list.
     """
     if not slices or not changes:
         return list(changes)
-    existing = {one.manifest["metadata"]["name"]: one.manifest for one in slices}
+    existing = {one.name: one.manifest for one in slices}
     served = _is_served(route, slices, writes_local=writes_local)
-    by_effect: dict[_Effect, list[SliceChange]] = {effect: [] for effect in _Effect}
-    for change in changes:
+    writes = []
+    for position, change in enumerate(changes):
         if change.kind == "EndpointSlice":
-            source = _source(change)
-            avoided = source in impaired or _is_set_aside(route, source)
-            effect = _effect(change, existing.get(change.name, {}), served=served, avoided=avoided)
-            by_effect[effect].append(change)
-    gains, moves = by_effect[_Effect.TURNS_ON], by_effect[_Effect.MOVES_OFF]
-    within, replacements = by_effect[_Effect.MOVES_WITHIN], by_effect[_Effect.REPLACES_PODS]
-    waiting = [one for one in moves if _may_still_work(route, _source(one))]
-    urgent = [one for one in moves if not _may_still_work(route, _source(one))]
-    if not served or all(_may_still_work(route, _source(one)) for one in moves + within):
-        first = replacements
-    else:
-        first = _more_urgent(replacements, urgent + within, route, existing)
-    replacements = [one for one in replacements if all(one is not other for other in first)]
-    gains += within + first
-    if len(gains) > 1:
-        gains.sort(key=lambda change: spread(route.key, _source(change)))
-    rest = [change.with_priority(Priority.REROUTE) for change in reversed(urgent)]
-    rest += replacements
-    rest += [change.with_priority(Priority.REROUTE) for change in reversed(waiting)]
-    if served:
-        rest += by_effect[_Effect.ADDS_FALLBACK]
-    else:
-        gains += by_effect[_Effect.ADDS_FALLBACK]
-    rest += by_effect[_Effect.OTHER]
-    # A slice may be the last record of its endpoints, so its replacement is created first.
-    rest.sort(key=lambda change: change.op is ChangeOp.DELETE)
-    if moves or within:
-        gains = [change.with_priority(Priority.REROUTE) for change in gains]
-    if gains and not served:
-        gains[0] = gains[0].with_priority(Priority.RESTORE)
-    in_order = iter(gains + rest)
+            cluster, old = _source(change), existing.get(change.name, {})
+            avoided = cluster in impaired or _is_set_aside(route, cluster)
+            effect = _effect(change, old, served=served, avoided=avoided)
+            writes.append(_Write(change, position, cluster, old, effect))
+    dead = _dead_in_use(writes, route) if served else 0
+    phased = [(_phase(one, route, dead, served=served), one) for one in writes]
+    if len(phased) > 1:
+        phased.sort(key=lambda pair: _rank(*pair, route))
+    in_order = _prioritized(phased, served=served)
     return [next(in_order) if one.kind == "EndpointSlice" else one for one in changes]
 
 
-def _more_urgent(
-    rollouts: Sequence[SliceChange],
-    moves: Sequence[SliceChange],
-    route: Route,
-    existing: Mapping[str, Manifest],
-) -> list[SliceChange]:
-    """Return the rollouts that remove more pods than the ``moves`` off dead zones, nodes or pods.
+def _dead_in_use(writes: Sequence[_Write], route: Route) -> float:
+    """Return how many pods a rollout may remove and still wait for the plan's failover.
 
-    None precedes the move off a whole unreachable cluster.
+    That is the number of endpoints that the failover takes away. It is 0 without a failover, and
+    infinite if a whole cluster is unreachable.
     """
+    moves = [one for one in writes if one.effect in _MOVES]
+    if all(_may_still_work(route, one.cluster) for one in moves):
+        return 0
+    early = [
+        one
+        for one in moves
+        if one.effect is _Effect.MOVES_WITHIN or not _may_still_work(route, one.cluster)
+    ]
+    parts = (route.clusters.get(one.cluster) for one in early)
+    if any(part and part.reason is Reason.UNREACHABLE for part in parts):
+        return inf
+    return sum(one.removed for one in early)
 
-    def removed(change: SliceChange) -> int:
-        new = {} if change.op is ChangeOp.DELETE else change.manifest
-        return len(ready_addresses(existing.get(change.name, {})) - ready_addresses(new))
 
-    parts = (route.clusters.get(_source(one)) for one in moves)
-    if not rollouts or any(part and part.reason is Reason.UNREACHABLE for part in parts):
-        return []
-    dead = sum(map(removed, moves))
-    return [one for one in rollouts if removed(one) > dead]
+def _phase(write: _Write, route: Route, dead: float, *, served: bool) -> Phase:
+    match write.effect:
+        case _Effect.TURNS_ON | _Effect.MOVES_WITHIN:
+            return Phase.TURN_ON
+        case _Effect.REPLACES_PODS:
+            return Phase.ROLL_OUT if dead and write.removed <= dead else Phase.TURN_ON
+        case _Effect.MOVES_OFF:
+            is_working = _may_still_work(route, write.cluster)
+            return Phase.LEAVE_WORKING if is_working else Phase.LEAVE_DEAD
+        case _Effect.ADDS_FALLBACK:
+            return Phase.ADD_FALLBACK if served else Phase.RESTORE_FALLBACK
+        case _Effect.OTHER:
+            return Phase.OTHER
+
+
+def _rank(phase: Phase, write: _Write, route: Route) -> tuple[object, ...]:
+    """Return a write's sort key. Slices are left in the reverse order of the plan."""
+    is_deletion = write.change.op is ChangeOp.DELETE
+    if phase is Phase.TURN_ON:
+        # Otherwise all services of a failover would turn on the same cluster first.
+        return is_deletion, phase, spread(route.key, write.cluster), write.effect, write.position
+    return is_deletion, phase, -write.position if phase in _LEAVES else write.position
+
+
+def _prioritized(phased: Sequence[tuple[Phase, _Write]], *, served: bool) -> Iterator[SliceChange]:
+    """Make both halves of a move urgent, and most of all the write that ends an outage."""
+    moves_traffic = any(write.effect in _MOVES for _, write in phased)
+    for number, (phase, write) in enumerate(phased):
+        if phase in _GAINS and number == 0 and not served:
+            yield write.change.with_priority(Priority.RESTORE)
+        elif phase in _LEAVES or (phase in _GAINS and moves_traffic):
+            yield write.change.with_priority(Priority.REROUTE)
+        else:
+            yield write.change
 
 
 def _effect(change: SliceChange, old: Manifest, *, served: bool, avoided: bool) -> _Effect:
