@@ -130,6 +130,7 @@ class RouteInputs:
             and allows_fallback(view.local, output),
             unusable=self._unusable(view, output, endpoints, policy),
             members=members,
+            headless=output is Output.GLOBAL and service is not None and service.headless,
         )
         return inputs, [*warnings, *unused_pod_warnings(view, output, inputs)]
 

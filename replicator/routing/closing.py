@@ -107,6 +107,7 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
     already written to EndpointSlices.
     """
     served = {backend.purpose for backend in usable}
+    served_ports = {purpose[:2] for purpose in served}
     in_use = {
         backend.socket
         for part in route.clusters.values()
@@ -123,14 +124,29 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
         condition = inputs.conditions.get(name, HEALTHY)
         for routed, published in zip(part.endpoints, part.published, strict=True):
             rule = _rule(inputs, condition, part, published, risky=risky)
+            may_switch = _may_switch_family(inputs, part, published, rule)
             for backend in backends_of(routed):
                 if backend.socket in in_use or condition.always_listed:
                     decided[backend] = Stay.IN_USE
-                elif backend.purpose not in served:
+                elif backend.purpose not in served and not (
+                    may_switch and backend.purpose[:2] in served_ports
+                ):
                     decided[backend] = Stay.NO_ALTERNATIVE
                 else:
                     decided[backend] = _for_protocol(rule, backend, routed)
     return found
+
+
+def _may_switch_family(
+    inputs: Inputs, part: ClusterRoute, endpoint: Endpoint, rule: Closing | Stay
+) -> bool:
+    """Whether a headless Service's own IP family replaces an endpoint of the one that it lacks.
+
+    The family alone is no reason to close a connection to a cluster in use.
+    """
+    if not inputs.headless or not inputs.families or endpoint.family in inputs.families:
+        return False
+    return part.state is not State.ACTIVE or (isinstance(rule, Closing) and rule.outage)
 
 
 def _rule(

@@ -292,6 +292,8 @@ class Inputs:
     """Why a cluster has no ready endpoint for the clients, if its addresses are the reason."""
     members: frozenset[str] = frozenset()
     """The clusters that have members; see :mod:`replicator.routing.members`."""
+    headless: bool = False
+    """DNS gives clients every ready address, even one that is not in :attr:`families`."""
 
 
 class KeptLossy(NamedTuple):
