@@ -2,10 +2,10 @@
 
 The Service has no selector; kube-proxy routes it through the imported slices that carry its name.
 The ServiceImport owns it. Allocated IPs and families are never changed, except to request a second
-family when the winning export is dual-stack. A selector or external address added by another client
-is removed, because it would redirect traffic. ``trafficDistribution`` is never set: it has no
-effect without zone hints, and each API server version accepts different values. A value that
-an admission policy sets causes no write.
+family when the winning export is dual-stack, or when no export has the first. A selector or
+external address added by another client is removed, because it would redirect traffic.
+``trafficDistribution`` is never set: it has no effect without zone hints, and each API server
+version accepts different values. A value that an admission policy sets causes no write.
 
 A headless import has a headless derived Service. It exists only for DNS: a reverse lookup of an
 imported pod returns a name under this Service, and clients expect that name to resolve.
@@ -22,7 +22,12 @@ from clusters.model import ChangeOp, Endpoint, Manifest, Port, ServiceKey, Slice
 from clusters.multicluster.merge import Merged
 from clusters.multicluster.offer import CLIENT_IP
 from clusters.multicluster.rejections import without_rejected
-from clusters.multicluster.service_import import NO_CLUSTER_IP, affinity, is_headless
+from clusters.multicluster.service_import import (
+    NO_CLUSTER_IP,
+    affinity,
+    allocated_families,
+    is_headless,
+)
 from clusters.multicluster.target_ports import with_target_ports
 from clusters.names import LABEL_SERVICE, label_value, owned_by, owners, texts
 
@@ -140,9 +145,17 @@ def _allocated(observed: Manifest, merged: Merged) -> Manifest:
     before = observed.get("spec")
     before = before if isinstance(before, dict) else {}
     kept = {name: before[name] for name in _ALLOCATED if name in before}
-    if len(merged.decider.families) > 1 and not merged.headless:
+    needs_both = len(merged.decider.families) > 1 or _exports_have_moved(observed, merged)
+    if needs_both and not merged.headless:
         kept["ipFamilyPolicy"] = _DUAL
     return kept
+
+
+def _exports_have_moved(observed: Manifest, merged: Merged) -> bool:
+    """Whether every export names its IP families, and none has one of the derived Service."""
+    own = set(allocated_families(observed))
+    offers = merged.offers.values()
+    return bool(own) and all(offer.families and own.isdisjoint(offer.families) for offer in offers)
 
 
 def _normalized(spec: Manifest) -> list[object]:

@@ -7,6 +7,7 @@ drop newer fields: every write includes them, but their absence alone never caus
 from __future__ import annotations
 
 from clusters import names
+from clusters.addresses import IPV4, IPV6
 from clusters.errors import lacks_family
 from clusters.model import ChangeOp, ExportedService, Manifest, Port, ServiceKey, SliceChange
 from clusters.multicluster.conditions import Condition, merge_conditions
@@ -53,6 +54,18 @@ def _addresses(derived: Manifest | None) -> tuple[list[str], list[str]]:
     ips, families = (_listed(spec.get(name)) for name in ("clusterIPs", "ipFamilies"))
     pairs = [] if is_headless(derived) else list(zip(ips, families, strict=False))[:_MAX_IPS]
     return [ip for ip, _ in pairs], [family for _, family in pairs]
+
+
+def allocated_families(derived: Manifest | None) -> tuple[str, ...]:
+    """Return the IP families in which a derived Service has a ClusterIP, the primary one first."""
+    return tuple(_addresses(derived)[1])
+
+
+def import_families(spec: Manifest) -> tuple[str, ...]:
+    """Return the IP families in a ServiceImport's spec. Under older CRDs, only its IPs tell."""
+    if families := spec.get("ipFamilies"):
+        return tuple(families)
+    return tuple(IPV6 if ":" in address else IPV4 for address in _listed(spec.get("ips")))
 
 
 def is_headless(service: Manifest | None) -> bool:

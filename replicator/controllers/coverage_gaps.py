@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from math import inf
 
 from clusters.model import Remark, ServiceKey
+from clusters.multicluster.service_import import import_families
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.model import Output, Route
 from replicator.routing.uses import ANY_USE, Use, named_uses, served_uses
@@ -55,7 +56,7 @@ def uses_of(view: ServiceView, output: Output) -> set[Use]:
     if output is Output.GLOBAL and service is not None:
         families, ports = () if service.headless else service.families, service.ports
     elif output is Output.IMPORT and imported is not None and imported.effective is not None:
-        families = () if imported.headless else tuple(imported.spec.get("ipFamilies") or ())
+        families = () if imported.headless else import_families(imported.spec)
         ports = imported.effective.ports or ()
     else:
         return {ANY_USE}

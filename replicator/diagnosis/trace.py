@@ -1,16 +1,17 @@
 """Finds the first check that fails on the way from the clients of a service to its pods.
 
-``doctor``, ``explain`` and the status page all show the result of :func:`trace`. Its sentences do
-not name the service, so that services with the same cause have equal results.
+``doctor``, ``explain`` and the status page all show the result of :func:`trace`. Its sentences name
+a Service only in a command, so that services with the same cause have equal results.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from clusters.model import Endpoints
 from clusters.policy import BACKEND, FAILOVER, PROBE
+from replicator.diagnosis.family_advice import ClientService, removal_step
 from replicator.diagnosis.steps import Step, Trace, joined
 from replicator.diagnosis.undrain_advice import RESTORE_FIRST
 from replicator.routing.uses import Use, named_uses, served_uses
@@ -62,6 +63,7 @@ class ServiceFacts:
     """The reasons for which this cluster does not replicate addresses of the service."""
     has_services: bool = True
     """Endpoints come from Services, and not from bare EndpointSlices as in a directory."""
+    client_service: ClientService = field(default_factory=ClientService)
 
 
 def trace(facts: ServiceFacts) -> Trace | None:
@@ -108,7 +110,7 @@ def _obstacles(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator
     if not offer.listed:
         yield _not_listed(facts, [there])
     if not served_uses(missing, [offer.usable]):
-        yield from _unusable(here, offer, missing)
+        yield from _unusable(facts, offer, missing)
     if offer.undrain:
         message = f"{there} is drained with --last"
         yield Trace(Step.DRAINED, (there,), message, _drain_cure(offer))
@@ -129,8 +131,8 @@ def _drain_cure(offer: Offer) -> str:
     )
 
 
-def _unusable(here: str, offer: Offer, missing: set[Use]) -> Iterator[Trace]:
-    there = offer.cluster
+def _unusable(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator[Trace]:
+    here, there = facts.cluster, offer.cluster
     if offer.hidden_by == "accept":
         message = f"the `accept` setting of {here} excludes {there} from the namespace"
         cure = f"in {here}, add {there} to each `accept` entry that matches the namespace"
@@ -148,8 +150,9 @@ def _unusable(here: str, offer: Offer, missing: set[Use]) -> Iterator[Trace]:
     if not served_uses({(family, None) for family in families}, [offer.published]):
         wanted = joined(families)
         message = f"the ready endpoints of {there} have no {wanted} address"
-        cure = f"give the pods and the Service in {there} {wanted} addresses (ipFamilies), or "
-        cure += "give the clients' Service only the family that the pods have"
+        cure = f"give the pods and the Service in {there} {wanted} addresses (ipFamilies)"
+        if step := removal_step(facts.client_service, wanted):
+            cure += f", or {step}"
         yield Trace(Step.FAMILY, (there,), message, cure)
     wanted = _ports(port for _, port in missing if port)
     if not served_uses(missing, [offer.published]):

@@ -172,6 +172,37 @@ async def test_a_dual_stack_export_gets_an_ip_for_each_supported_family(
     await mcs.expect_export("east", name)
 
 
+@pytest.mark.slow
+@pytest.mark.covers("K4", "K10")
+async def test_an_import_gains_the_family_of_its_exports_and_a_new_derived_service_drops_the_old(
+    mcs: MulticlusterMesh, name: str
+) -> None:
+    admin = mcs.planes["east"].admin
+
+    async def ips_of(*families: str) -> list[str]:
+        [found] = await admin.wait_for(
+            imports_in(),
+            lambda held: (
+                held[0]["spec"].get("ips") and held[0]["spec"]["ipFamilies"] == [*families]
+            ),
+            what=f"the import has clusterset IPs of {families}",
+            query=by_name(name),
+        )
+        return found["spec"]["ips"]
+
+    await export(mcs, "north", name, ports=[HTTP])
+    derived = (await mcs.expect_import("east", name, {"north"})).derived
+    await export(mcs, "west", name, ipFamilies=["IPv6"], ports=[HTTP])
+    await mcs.expect_import("east", name, {"north", "west"})
+    await mcs.planes["north"].admin.delete(f"{exports_in()}/{name}")
+    assert (await ips_of("IPv4", "IPv6"))[0] == derived["spec"]["clusterIP"]
+    single_stack = await mcs.expect_import("north", name, {"west"})
+    assert single_stack.derived["spec"]["ipFamilies"] == ["IPv4"]
+
+    await admin.delete(f"{SERVICES}/{derived['metadata']['name']}")
+    await ips_of("IPv6")
+
+
 @pytest.mark.covers("K10")
 async def test_an_unsupported_ip_family_is_reported_only_in_that_cluster(
     mcs: MulticlusterMesh, name: str

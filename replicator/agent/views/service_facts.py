@@ -8,7 +8,9 @@ from typing import cast
 
 from clusters.model import Endpoints, ExportValidity, LocalService, ServiceKey
 from clusters.multicluster.offer import read_offer
-from clusters.names import is_joined, is_ours
+from clusters.multicluster.plan import observed_of
+from clusters.multicluster.service_import import allocated_families
+from clusters.names import derived_name, is_joined, is_ours
 from clusters.policy import BACKEND, REST
 from clusters.reading.global_service import NODE_LOCAL
 from clusters.reading.opt_in import BAD_ANNOTATION, EXPORT_ANNOTATION, GLOBAL_ANNOTATION
@@ -21,6 +23,7 @@ from replicator.controllers.coverage_gaps import uses_of
 from replicator.controllers.own_slices import serving_addresses
 from replicator.controllers.router import Preview
 from replicator.controllers.service_view import ServiceView
+from replicator.diagnosis.family_advice import ClientService
 from replicator.diagnosis.steps import Step, Trace
 from replicator.diagnosis.trace import Offer, ServiceFacts
 from replicator.formats.errors import ErrorText
@@ -138,6 +141,7 @@ class FactReader:
             write_fails,
             skipped=_skipped_addresses(view.local),
             has_services=self._inventory.settings.mcs,
+            client_service=_client_service(view, output) if uses - served else ClientService(),
         )
 
     def _served_as_written(
@@ -256,6 +260,17 @@ class FactReader:
                 else:
                     working.update(uses)
         return {use: number for use, number in refused.items() if use not in working}
+
+
+def _client_service(view: ServiceView, output: Output) -> ClientService:
+    merged = view.imported.effective if view.imported else None
+    if output is not Output.IMPORT or merged is None:
+        return ClientService(view.families(output))
+    return ClientService(
+        allocated_families(observed_of(view.key, view.owned).derived),
+        ServiceKey(view.key.namespace, derived_name(view.key)),
+        {name: offer.families for name, offer in merged.offers.items()},
+    )
 
 
 def _skipped_addresses(local: LocalService) -> tuple[str, ...]:
