@@ -13,6 +13,7 @@ from clusters.companion_marks import Companion, Purpose
 from clusters.model import (
     ChangeOp,
     Endpoint,
+    Endpoints,
     LocalService,
     Priority,
     Remark,
@@ -30,6 +31,7 @@ from replicator.companions.planner import (
 from replicator.companions.sources import CompanionPlan, Sources
 from replicator.controllers.router import Router
 from replicator.origins.decisions import Traffic
+from replicator.routing.demands import ready_pods
 from replicator.routing.model import Output
 
 HEALTH_PROPERTY = "healthService"
@@ -44,7 +46,7 @@ class Switch(NamedTuple):
     """This cluster is drained, evacuated or weighted 0 for the service."""
     failing: bool
     others: dict[str, int]
-    """The ready endpoints of each cluster that can take the clients."""
+    """The ready pods of each cluster that can take the clients."""
 
 
 def _passes(endpoint: Endpoint) -> bool:
@@ -109,7 +111,8 @@ class HealthServices:
             ):
                 zones, nodes = one.unreachable_zones, one.unreachable_nodes
                 passing = filter(_passes, inputs.endpoints[name])
-                if ready := sum(e.zone not in zones and e.node not in nodes for e in passing):
+                usable = (e for e in passing if e.zone not in zones and e.node not in nodes)
+                if ready := ready_pods(Endpoints(usable)):
                     others[name] = ready
         failing = bool(others) or (traffic.drained and traffic.last)
         return Switch(set_aside=True, failing=failing, others=others)

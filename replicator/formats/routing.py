@@ -86,8 +86,9 @@ class FailingServices(TypedDict):
 
     ``state`` is unreachable, port_unreachable, endpoint_unreachable, or unverified if no probe was
     ever accepted. ``set_aside`` means that routing avoids all that is listed. ``in_use`` is false
-    if the cluster is on standby for these services. ``ports`` are given for a single service.
-    ``since`` is the time of its latest verdict, or of the earliest among several services.
+    if the cluster is on standby for these services. ``ports`` are given for a single service;
+    for several with two IP families, they name only the families, as in "over IPv6".
+    ``since`` is the time of a single service's latest verdict, or of the earliest among several.
     ``endpoints`` are the addresses that fail while others of their service accept.
     ``zones`` and ``nodes`` are where the failing endpoints are; an unknown place is an empty name.
     ``refused`` means that all failing probes are refused.

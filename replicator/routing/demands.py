@@ -6,10 +6,11 @@ number of endpoints.
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from clusters.model import PortSet
+from clusters.model import Endpoints, PortSet
 from replicator.origins.decisions import FULL_WEIGHT
 from replicator.routing.model import HEALTHY, Inputs
 from replicator.routing.weights import share
@@ -86,6 +87,20 @@ def demands_of(inputs: Inputs, groups: dict[Group, int]) -> tuple[list[Demand], 
         if not keys:
             unused.append(group)
     return list(demands.values()), unused
+
+
+def ready_by_family(endpoints: Endpoints) -> Counter[str]:
+    """Count the ready endpoints in each IP family that has any."""
+    found = Counter[str]()
+    for (_, family, ready), count in endpoints.census.items():
+        if ready:
+            found[family] += count
+    return found
+
+
+def ready_pods(endpoints: Endpoints) -> int:
+    """Count one cluster's ready endpoints, and a dual-stack pod only once."""
+    return max(ready_by_family(endpoints).values(), default=0)
 
 
 def providers_of(inputs: Inputs, demands: list[Demand]) -> tuple[tuple[str, ...], ...]:

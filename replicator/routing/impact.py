@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 from enum import StrEnum
 
-from replicator.routing.demands import demands_of, groups_of, providers_of
-from replicator.routing.model import Inputs, Reason, Route
+from replicator.routing.demands import (
+    demands_of,
+    groups_of,
+    providers_of,
+    ready_by_family,
+    ready_pods,
+)
+from replicator.routing.model import ClusterRoute, Inputs, Reason, Route
 from replicator.routing.reasons import UNREACHABLE_REASONS
 
 _FAILING = UNREACHABLE_REASONS | {Reason.TERMINATING}
@@ -33,6 +40,15 @@ def without(inputs: Inputs, cluster: str) -> Inputs:
     """Return a service's routing inputs as they would be if a cluster were lost."""
     endpoints = {name: found for name, found in inputs.endpoints.items() if name != cluster}
     return replace(inputs, endpoints=endpoints)
+
+
+def ready_for_clients(inputs: Inputs, parts: Iterable[ClusterRoute]) -> int:
+    """Count routed endpoints as ``min-ready`` does: in the clients' IP family that has fewest."""
+    if inputs.mixes_families:
+        return sum(ready_pods(part.endpoints) for part in parts)
+    counts = sum((ready_by_family(part.endpoints) for part in parts), Counter[str]())
+    used = [counts[family] for family in inputs.families if family in counts]
+    return min(used or counts.values(), default=0)
 
 
 def is_needed(cluster: str, working: set[str], providers: Iterable[tuple[str, ...]]) -> bool:

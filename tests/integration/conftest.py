@@ -1,10 +1,12 @@
 import asyncio
+from functools import partial
 
 import pytest
 
 from testbed.virtual.agent_harness import CLUSTERS, AgentHarness
 from testbed.virtual.virtual_loop import VirtualLoop
 from tests.integration.advised_clusterset import advised_clusterset
+from tests.integration.dual_stack_clusterset import DualStackClusterset
 from tests.integration.tls_clusterset import LoopbackClusterset
 
 
@@ -43,3 +45,8 @@ async def mesh(folder, capsys, names):
 @pytest.fixture
 def clusterset(folder, capsys, monkeypatch):
     return advised_clusterset(folder, capsys, monkeypatch)
+
+
+@pytest.fixture
+def dual_stack(folder, capsys):
+    return partial(DualStackClusterset, folder, capsys)

@@ -29,7 +29,14 @@ from replicator.origins.decisions import FULL_WEIGHT, subject_of
 from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import moves_local_clients
 from replicator.routing.decide import route
-from replicator.routing.impact import Effect, effect_of, effect_of_weight, without
+from replicator.routing.demands import ready_pods
+from replicator.routing.impact import (
+    Effect,
+    effect_of,
+    effect_of_weight,
+    ready_for_clients,
+    without,
+)
 from replicator.routing.model import Cause, Inputs, Output, Reachability, Route
 
 PAGE = 100
@@ -134,7 +141,7 @@ class DrainViews:
                 "effect": Effect.IMMOVABLE.value,
                 "before": [view.cluster],
                 "after": [view.cluster],
-                "ready": part.published.ready,
+                "ready": ready_pods(part.published),
                 "min_ready": 1,
                 "cause": LOAD_BALANCER_CAUSE,
             }
@@ -163,7 +170,8 @@ class DrainViews:
         }
         if not switch.failing:
             row["effect"], row["after"] = Effect.STRANDED.value, [what.cluster]
-            row["ready"] = Endpoints.of(self.imports.inventory.source.local(key).endpoints).ready
+            local = self.imports.inventory.source.local(key)
+            row["ready"] = ready_pods(Endpoints.of(local.endpoints))
             row["cause"] = f"the health Service keeps passing, because {NO_TAKER}"
         yield row
 
@@ -198,12 +206,12 @@ class DrainViews:
             "effect": effect.value,
             "before": list(before.active),
             "after": list(active),
-            "ready": sum(after.clusters[name].endpoints.ready for name in active),
+            "ready": ready_for_clients(inputs, (after.clusters[name] for name in active)),
             "min_ready": inputs.policy.min_ready,
         }
         if effect is Effect.IMMOVABLE:
             row["before"] = row["after"] = sorted({cluster, *before.active})
-            row["ready"] = sum(part.endpoints.ready for part in before.clusters.values())
+            row["ready"] = ready_for_clients(inputs, before.clusters.values())
             row["cause"] = cause or _SELECTOR
         if part is not None and part.members:
             row["members"], row["members_lose_names"] = part.members, not part.endpoints.ready

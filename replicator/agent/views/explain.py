@@ -21,7 +21,7 @@ from replicator.agent.failover import ProbeSettings
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.views.explain_probe import probe_service
-from replicator.agent.views.explain_routes import ServiceRoutes
+from replicator.agent.views.explain_routes import LACKS_FAMILY, ServiceRoutes
 from replicator.agent.views.ignored_inputs import manifest_problems
 from replicator.agent.views.probe_failures import current_failures
 from replicator.agent.views.route_history import timelines_of
@@ -243,9 +243,8 @@ class Explanations:
         endpoint, stamp = self._published(one, element)
         written = places.get((one.origin, endpoint.address), [])
         why = self._why(one, routes, element, endpoint, places)
-        still_ready = (
-            self._still_ready(one.origin, routes) if any(p.ready for p in written) else None
-        )
+        is_ready = any(place.ready for place in written)
+        still_ready = self._still_ready(one.origin, endpoint.address, routes) if is_ready else None
         committed, delivery = self._delivery(one, stamp, routes.silence(one.origin))
         version = Version(one.elements.version.epoch, stamp)
         regions = self._committed_in(one.origin, version)
@@ -390,7 +389,7 @@ class Explanations:
             missing = f"there is no Service {key} with the annotation replicator.dev/global"
             yield f"{missing}, and no ServiceImport"
         if routes.lacks_family(address_of(element)):
-            yield "the clients' Service does not have its address family"
+            yield LACKS_FAMILY
         reasons = [] if routes.has_no_port(origin) else [_PENDING]
         reasons.append("the clients' Service has none of its ports")
         if one.index.stated(key) > MOST_PORT_SETS:
@@ -411,11 +410,13 @@ class Explanations:
     def _pending(self, origin: str, key: ServiceKey) -> str:
         return next(self._write_blockers(origin, key), _PENDING)
 
-    def _still_ready(self, origin: str, routes: ServiceRoutes) -> str | None:
+    def _still_ready(self, origin: str, address: str, routes: ServiceRoutes) -> str | None:
         """Say why an endpoint of an excluded cluster is written as ready."""
         if any(origin in routes.routes[output].active for output in routes.view.outputs):
             return routes.last_resort(origin)
         reason = routes.turned_off(origin)
+        if reason and routes.leaves_ready(origin, address):
+            return f"ready although {LACKS_FAMILY}"
         return reason and f"still ready although {reason}: {self._pending(origin, routes.key)}"
 
     # ---- the whole service ---------------------------------------------------------------------

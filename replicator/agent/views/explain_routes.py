@@ -11,6 +11,7 @@ from replicator.controllers.unused_pods import OUT_OF_USE
 from replicator.diagnosis.probe_findings import of_packet_loss, of_services
 from replicator.origins.decisions import DRAIN, FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
+from replicator.routing.demands import ready_by_family
 from replicator.routing.describe import (
     unreachable_nodes,
     unreachable_zones,
@@ -40,6 +41,7 @@ _TITLES = {
     Output.XDS: "xDS",
     Output.DISCOVERY: "HTTP discovery",
 }
+LACKS_FAMILY = "the clients' Service does not have its address family"
 _INVALID = "fallback: the annotation is invalid"
 _FALLBACKS = {
     "UnknownAffinity": ("affinity", _INVALID),
@@ -145,11 +147,19 @@ class ServiceRoutes:
                 return verdict
             if part.state is not State.ACTIVE:
                 return self._reason(cluster, part.reason)
+            is_headless = any(inputs.headless for inputs in self._inputs.values())
+            if endpoint is not None and is_headless and self.lacks_family(endpoint.address):
+                return LACKS_FAMILY
             if part.weight < FULL_WEIGHT:
                 return self._weight(cluster, part.weight)
             if part.endpoints.ready < part.published.ready and not part.partly_unreachable:
                 return f"{cluster} is needed only for other ports or address families"
         return None
+
+    def leaves_ready(self, cluster: str, address: str) -> bool:
+        """Whether an address of an IP family that the clients' Service lacks is to stay ready."""
+        routed = (one for _, part in self._written(cluster) for one in part.endpoints)
+        return self.lacks_family(address) and any(e.ready and e.address == address for e in routed)
 
     def lacks_family(self, address: str) -> bool:
         """Whether no written output has the family of an address."""
@@ -213,6 +223,7 @@ class ServiceRoutes:
             message += f"; {unreachable_nodes(name, part.unreachable_nodes)}"
         if part.unreachable_addresses:
             message += f"; probes fail at {len(part.unreachable_addresses)} of its endpoints"
+        message += _family_clause(self._inputs[output], part)
         message += self._proxy_clause(output, name, part)
         if part.members:
             message += self._members(name, part)
@@ -226,7 +237,7 @@ class ServiceRoutes:
             "path": None if path is None else path.value,
             "endpoints": len(part.published),
             "ready": part.published.ready,
-            "in_use": part.endpoints.ready,
+            "in_use": _in_use(self._inputs[output], part),
             "fallback": part.fallback,
             "unreachable_zones": list(part.unreachable_zones),
             "unreachable_nodes": list(part.unreachable_nodes),
@@ -274,6 +285,21 @@ class ServiceRoutes:
         reason = f" ({decision.reason})" if decision.reason else ""
         until = f" until {moment(decision.until)}" if decision.until else ""
         return f"{verb} by {decision.by} since {moment(decision.at)}{until}{reason}"
+
+
+def _in_use(inputs: Inputs, part: ClusterRoute) -> int:
+    """Count the endpoints that clients get. A ClusterIP leads only to those of its IP family."""
+    if inputs.headless or not inputs.families:
+        return part.endpoints.ready
+    counts = ready_by_family(part.endpoints)
+    return sum(counts[family] for family in inputs.families)
+
+
+def _family_clause(inputs: Inputs, part: ClusterRoute) -> str:
+    """Say why a headless Service uses a cluster that has only the IP family which it lacks."""
+    is_listed = inputs.headless and part.endpoints.ready and not part.keeps_members
+    is_last_resort = is_listed and part.reason is Reason.ADDRESS_FAMILY
+    return "; DNS lists them as a last resort, without probes" if is_last_resort else ""
 
 
 def _verdict_on(endpoint: Endpoint, cluster: str, part: ClusterRoute) -> str | None:

@@ -11,7 +11,7 @@ from operator import attrgetter
 
 from clusters.clock import Clock
 from clusters.fairness import in_turns, names_in_turns
-from clusters.model import ServiceKey
+from clusters.model import Endpoint, ServiceKey
 from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
@@ -460,7 +460,7 @@ class RoutingReport:
                     "in_use": in_use,
                     "set_aside": path.set_aside >= scopes.keys(),
                     "since": str(since) if since and state != "unverified" else None,
-                    "ports": sorted(f"{one.port} over {one.family}" for one in details if one.port),
+                    "ports": _failing_ports(scopes, places),
                     "endpoints": _name_sample(failing),
                     "zones": _name_sample({one.zone or "" for one in places}),
                     "nodes": _name_sample({one.node or "" for one in places}),
@@ -491,6 +491,15 @@ def _service_state(scope: VerdictScope, verdict: Verdict) -> str:
     if scope.address:
         return "endpoint_unreachable"
     return "port_unreachable" if scope.port else verdict.state.value
+
+
+def _failing_ports(scopes: Mapping[VerdictScope, ServiceKey], pods: list[Endpoint]) -> list[str]:
+    """Name the failing ports of one service, or the failing IP families of several."""
+    ports = [scope for scope in scopes if scope.port]
+    if len(set(scopes.values())) == 1:
+        return sorted(f"{scope.port} over {scope.family}" for scope in ports)
+    has_both_families = bool(ports) and len({pod.family for pod in pods}) > 1
+    return sorted({f"over {scope.family}" for scope in ports}) if has_both_families else []
 
 
 def _zones(path: DataPath) -> list[VerdictScope]:
