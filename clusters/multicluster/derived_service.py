@@ -145,17 +145,10 @@ def _allocated(observed: Manifest, merged: Merged) -> Manifest:
     before = observed.get("spec")
     before = before if isinstance(before, dict) else {}
     kept = {name: before[name] for name in _ALLOCATED if name in before}
-    needs_both = len(merged.decider.families) > 1 or _exports_have_moved(observed, merged)
+    needs_both = len(merged.decider.families) > 1 or merged.lacks(allocated_families(observed))
     if needs_both and not merged.headless:
         kept["ipFamilyPolicy"] = _DUAL
     return kept
-
-
-def _exports_have_moved(observed: Manifest, merged: Merged) -> bool:
-    """Whether every export names its IP families, and none has one of the derived Service."""
-    own = set(allocated_families(observed))
-    offers = merged.offers.values()
-    return bool(own) and all(offer.families and own.isdisjoint(offer.families) for offer in offers)
 
 
 def _normalized(spec: Manifest) -> list[object]:

@@ -47,6 +47,11 @@ class Merged:
         """Whether the merged service is headless."""
         return self.decider.headless
 
+    def lacks(self, families: Sequence[str]) -> bool:
+        """Whether every export names its IP families, and none has one of these."""
+        exported = (set(offer.families) for offer in self.offers.values())
+        return bool(families) and all(own and own.isdisjoint(families) for own in exported)
+
     def carried(self, cluster: str) -> frozenset[str]:
         """Return the names of the merged ports that ``cluster`` serves."""
         offer = self.offers.get(cluster)

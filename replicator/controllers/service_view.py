@@ -20,6 +20,7 @@ from clusters.model import (
     ServiceKey,
 )
 from clusters.multicluster.merge import Merged, carried_by_all
+from clusters.multicluster.service_import import import_families
 from clusters.names import Reference
 from clusters.reading.combining import port_sets, under_ports
 from replicator.controllers.own_slices import OwnSlice
@@ -159,7 +160,12 @@ class ServiceView:
             return service.families
         if self.imported is None or self.imported.headless:
             return ()
-        return tuple(self.imported.spec.get("ipFamilies") or ())
+        declared = tuple(self.imported.spec.get("ipFamilies") or ())
+        if declared or output is not Output.IMPORT:
+            return declared
+        # An older CRD drops ipFamilies. A clusterset IP that no export can serve must still show.
+        families, merged = import_families(self.imported.spec), self.imported.effective
+        return families if merged is not None and merged.lacks(families) else ()
 
     def _counts_local(self, output: Output) -> bool:
         service = self.local.joined

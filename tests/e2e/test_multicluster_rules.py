@@ -191,8 +191,12 @@ async def test_an_import_gains_the_family_of_its_exports_and_a_new_derived_servi
         return found["spec"]["ips"]
 
     await export(mcs, "north", name, ports=[HTTP])
+    four = endpoint_slice(name, name, [endpoint("10.5.33.1")])
+    await mcs.planes["north"].admin.create(SLICES, four)
     derived = (await mcs.expect_import("east", name, {"north"})).derived
     await export(mcs, "west", name, ipFamilies=["IPv6"], ports=[HTTP])
+    six = endpoint_slice(name, name, [endpoint("fd00:4::33:1")])
+    await mcs.planes["west"].admin.create(SLICES, {**six, "addressType": "IPv6"})
     await mcs.expect_import("east", name, {"north", "west"})
     await mcs.planes["north"].admin.delete(f"{exports_in()}/{name}")
     assert (await ips_of("IPv4", "IPv6"))[0] == derived["spec"]["clusterIP"]

@@ -142,6 +142,7 @@ async def test_doctor_finds_a_dead_clusterset_ip_under_a_crd_without_families(
     monkeypatch.setattr(service_import, "_spec", pruned)
     async with dual_stack({"db": "/ab/ab"}) as world:
         await migrate(world, "IPv4")
+        await world.sleep(10)  # The failback delay
         await follow_doctor(world)
 
 
