@@ -20,6 +20,8 @@ Code = Literal[
     "service_port_unreachable",  # The same for some ports or address families of a service. No traffic moves.
     "service_endpoint_unreachable",  # The same for some endpoints of a service, while others accept. They are set aside. Check those pods and their nodes.
     "service_unverified",  # Warning: a service has never accepted a probe in a cluster that accepts others. No traffic moves.
+    "family_unverified",  # Warning: a service has never accepted a probe in one IP family that clients use, while the other family works. No traffic moves. See [Two IP families](../guides/networks.md#two-ip-families).
+    "family_unchecked",  # Warning: the agent's own pod has no connectivity in an IP family that clients use, so it cannot probe that family.
     "packet_loss",  # About 10% or more of the probes to a cluster time out. Traffic moves from 30%. Check the links.
     "leader_node_impaired",  # The leader fails to connect to pods that its standby reaches. No traffic moves, and clients on the leader's node may be failing. See the [runbook](../operations/runbooks.md#replicatorleadernodeimpaired).
     "leader_probes_alone",  # Warning: for two minutes, no standby has been connected, or only one on the leader's node although the cluster has others. See [Keep the replicas apart](../operations/high-availability.md#keep-the-replicas-apart).

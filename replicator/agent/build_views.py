@@ -21,10 +21,12 @@ from replicator.agent.views.ignored_inputs import IgnoredInputs
 from replicator.agent.views.peers import PeerViews
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.status import Views
+from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.config import Config
 from replicator.connections.census import NoCensus
 from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics
+from replicator.probing.source_address import CanSend
 from replicator.transport.tls import LiveTls
 
 if TYPE_CHECKING:
@@ -44,6 +46,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
     connections: OpenConnections | None,
     xds: XdsServer | None,
     mtu: MtuTests,
+    can_send: CanSend,
 ) -> Views:
     """Create the views that back the operator API and health checks."""
     replica, links, publisher = agent.replica, agent.links, agent.publisher
@@ -75,6 +78,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
     )
     gauges = Gauges(metrics, clusters.clusters, replica, others, links, local, health, tls, clock)
     facts = partial(FactReader, config, local, failover.prober)
+    families = partial(UnverifiedFamilies, failover.prober, imports.router, can_send)
     return Views(
         settings=config,
         started_ns=clock.wall_ns(),
@@ -96,8 +100,9 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
             mtu,
             facts,
             failover.prober,
+            families,
         ),
-        drains=DrainViews(imports, replica.decisions),
+        drains=DrainViews(imports, replica.decisions, families),
         census=NoCensus(source_directory=config.source.kind == "directory")
         if connections is None
         else connections.census,

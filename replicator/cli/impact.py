@@ -30,9 +30,11 @@ from replicator.console.output import (
 )
 from replicator.console.policy_check import policies_json
 from replicator.console.suggestions import service_name, suggesting_services
+from replicator.diagnosis.family_findings import cannot_check, never_accepted
 from replicator.errors import InputError, ReplicatorError
 from replicator.formats import Json
-from replicator.units import plural
+from replicator.formats.routing import FamilyState
+from replicator.units import listed, plural
 
 _EFFECTS = {
     "lost": "would have no endpoints",
@@ -87,6 +89,7 @@ def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[Json], bool]
                 _cells(row)
                 _endpoints([row])
                 _probe_notes([row])
+                _family_notes([row])
             rows += found
             if page["next"] is None:
                 return rows, bool(page["automatic"])
@@ -291,13 +294,35 @@ def _probe_notes(items: list[Json]) -> list[str]:
     """Name the services that would depend on a cluster in which they fail probes."""
     groups: dict[tuple[str, str], dict[str, None]] = {}
     for row in items:
-        for cluster in row.get("failing_probes", ()):
+        doubts = row.get("unverified_families", ())
+        explained = {doubt["cluster"] for doubt in doubts if not doubt["other_failures"]}
+        for cluster in set(row.get("failing_probes", ())) - explained:
             groups.setdefault((row["clients_in"], str(cluster)), {})[service_name(row)] = None
     return [
         f"Probes from {place} to {', '.join(names)} in {cluster} fail, so clients may fail there "
         "too. Run `replicator doctor`."
         for (place, cluster), names in sorted(groups.items())
     ]
+
+
+def _family_notes(items: list[Json]) -> list[str]:
+    """Name the IP families in which clients would go where no probe has been accepted."""
+    groups: dict[tuple[str, ...], dict[str, None]] = {}
+    for row in items:
+        for doubt in row.get("unverified_families", ()):
+            about = row["clients_in"], doubt["cluster"], doubt["family"], doubt["state"]
+            groups.setdefault(tuple(map(str, about)), {})[service_name(row)] = None
+    notes = []
+    for (place, cluster, family, state), names in sorted(groups.items()):
+        if state == FamilyState.UNCHECKED:
+            notes.append(f"Warning: {cannot_check(family, f'the agent of {place}')}.")
+            continue
+        fault = never_accepted(f"{listed(list(names))} in {cluster}", family, state, place)
+        step = (
+            "Check again in 15 s" if state == FamilyState.UNDECIDED else "Run `replicator doctor`"
+        )
+        notes.append(f"Warning: {fault}, so {family} clients may fail there. {step}.")
+    return list(dict.fromkeys(notes))
 
 
 def _print(found: Json, output: Format) -> None:
@@ -322,7 +347,7 @@ def _print_doubts(found: Json) -> None:
     cluster = found["cluster"]
     for note in lost_name_notes(losing_names(found), cluster):
         say(f"Warning: {note}.")
-    for note in _probe_notes(found["items"]):
+    for note in (*_probe_notes(found["items"]), *_family_notes(found["items"])):
         say(note)
     if manual := ", ".join(found["no_automatic_failover"]):
         say(f"Probes from {manual} have not verified {cluster}, so failover may need a drain.")

@@ -28,6 +28,7 @@ class Kind(StrEnum):
     NODE = "node"
     SERVICE = "service"
     UNVERIFIED = "unverified"
+    FAMILY = "family"
     UNSERVED = "unserved"
     UNPROTECTED = "unprotected"
     API_SERVER = "api_server"
@@ -80,6 +81,8 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("service_unreachable", "service_port_unreachable"): Rule(kind=Kind.SERVICE),
     ("service_endpoint_unreachable",): Rule(kind=Kind.SERVICE),
     ("service_unverified",): Rule(Trait.WARNING | Trait.LASTING, Kind.UNVERIFIED),
+    ("family_unverified",): Rule(Trait.WARNING | Trait.LASTING, Kind.FAMILY),
+    ("family_unchecked",): Rule(Trait.WARNING | Trait.LASTING | Trait.OWN_ENTRY),
     ("path_unverified",): Rule(Trait.WARNING | Trait.LASTING, Kind.BLOCKED),
     ("packet_loss",): Rule(kind=Kind.LOSS),
     ("path_mtu", "link_mtu"): Rule(Trait.MOVES_NOTHING, Kind.MTU),

@@ -29,6 +29,7 @@ _BETWEEN_CLUSTERS = (
     Kind.LINK,
     Kind.BLOCKED,
 )
+_UNCERTAIN = (Kind.BLOCKED, Kind.FAMILY)
 _HARMS = {
     Harm.FAILING: "failing",
     Harm.AT_RISK: "possibly failing",
@@ -94,7 +95,7 @@ def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int
         status = max(finding.exit_status for finding in findings)
         scope, clusters = _place(one)
         # Blocked probes are only a warning, but the services that depend on the path may fail.
-        has_impact = (status and not one.traces) or (one.kind is Kind.BLOCKED and impact)
+        has_impact = (status and not one.traces) or (one.kind in _UNCERTAIN and impact)
         entry = Entry(
             code=one.evidence[0].code,
             scope=scope,
@@ -138,14 +139,14 @@ def _place(cause: RootCause) -> tuple[str, list[str]]:
         return cause.kind.value, [blamed]
     if cause.traces:
         return "service", sorted({name for found in cause.traces for name in found.clusters})
-    if cause.kind is Kind.UNVERIFIED:
+    if cause.kind in {Kind.UNVERIFIED, Kind.FAMILY}:
         return "service", sorted({one.facts.cluster for one in cause.evidence})
     scope = "node" if cause.evidence[0].finding.has(Trait.CLIENT_NODE) else "agent"
     return scope, sorted({one.observer for one in cause.evidence})
 
 
 def _parts(cause: RootCause) -> list[str]:
-    if cause.traces:
+    if cause.traces or cause.kind is Kind.FAMILY:
         return list(union_of(cause.evidence, "services").names)
     is_client = cause.evidence[0].finding.has(Trait.CLIENT_NODE)
     place = PLACES.get(Kind.NODE if is_client else cause.kind)

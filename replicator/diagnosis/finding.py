@@ -137,6 +137,8 @@ class Facts(NamedTuple):
     """All failing probes are refused, so packets do arrive at the pods or at a firewall."""
     crowded: bool = False
     """The clusters that would take a lossy one's traffic time out too, from loss or from load."""
+    family: str = ""
+    """The only IP family that fails."""
 
 
 @dataclass(frozen=True, slots=True)

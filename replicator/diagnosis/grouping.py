@@ -99,7 +99,11 @@ def _repeats(other: Observation, traced: Observation, found: Trace) -> bool:
         return False
     if found.step == Step.NOT_WRITTEN:
         return other.finding.has(Trait.BLOCKS_WRITES)
-    repeats = found.step == Step.REFUSED and other.kind is Kind.UNVERIFIED
+    if other.kind is Kind.FAMILY and not (
+        other.facts.cluster in found.clusters and other.facts.family in found.clients
+    ):
+        return False
+    repeats = found.step == Step.REFUSED and other.kind in {Kind.UNVERIFIED, Kind.FAMILY}
     return repeats and other.facts.services.within(traced.facts.services)
 
 
@@ -381,6 +385,9 @@ class _Grouper:
             self._cause_named(name, one.kind, _blaming(one.facts.cluster)).evidence.append(one)
         for one in self._take_coded(*codes_of(Kind.UNVERIFIED)):
             self._cause_named(Kind.UNVERIFIED, Kind.UNVERIFIED, _blaming("")).evidence.append(one)
+        for one in self._take_coded(*codes_of(Kind.FAMILY)):
+            fault = one.facts.family, one.finding.reason, one.facts.harm
+            self._cause_named(fault, Kind.FAMILY, _blaming("")).evidence.append(one)
 
     def _unreachable_path_behind(self, seen: Observation) -> RootCause | None:
         """Return the outage between clusters that would explain a failing zone, node or pod.

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from clusters.problem import Code
 from replicator.diagnosis.codes import RETURNS, rule_of
+from replicator.diagnosis.family_findings import of_family
 from replicator.diagnosis.finding import CHECK_FAILED, Facts, Finding, Harm, Sample, Symptom, named
 from replicator.routing.reasons import NEVER_WORKED
 from replicator.units import moment
@@ -239,6 +240,7 @@ def of_path(path: PathRow, *, kubernetes: bool) -> Iterator[Finding]:
         yield _of_nodes(path["cluster"], nodes)
     yield from (_of_zone(path["cluster"], row) for row in path.get("unreachable_zones") or [])
     yield from (of_services(path["cluster"], row) for row in path.get("failing_services") or [])
+    yield from (of_family(path["cluster"], row) for row in path.get("unverified_families") or [])
 
 
 def of_local_cluster(routing: RoutingStatus) -> Iterator[Finding]:

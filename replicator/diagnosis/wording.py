@@ -9,6 +9,7 @@ from typing import NamedTuple
 from clusters.fairness import in_turns, names_in_turns, namespaces_of
 from replicator.diagnosis.attribution import Suspect
 from replicator.diagnosis.codes import RETURNS, Kind, Trait, rule_of
+from replicator.diagnosis.family_findings import consequence, never_accepted
 from replicator.diagnosis.finding import Sample, Symptom
 from replicator.diagnosis.member_findings import members_cure
 from replicator.diagnosis.probe_findings import NODE_PORT_HINT, refusal_cure
@@ -253,6 +254,16 @@ def _unverified(cause: RootCause) -> Words:
     return Words(f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}", message, cure)
 
 
+def _family(cause: RootCause) -> Words:
+    lead, clusters = cause.evidence[0], sorted({one.facts.cluster for one in cause.evidence})
+    family, observers = lead.facts.family, names_of(one.observer for one in cause.evidence)
+    message = never_accepted(_traced_services(cause), family, lead.finding.reason, observers)
+    message += f", so {consequence(family, in_use=bool(lead.facts.harm))}"
+    subject = f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}"
+    hint = "`replicator doctor -o wide` lists each path" if len(clusters) > 1 else ""
+    return Words(subject, message, lead.finding.cure, (hint,))
+
+
 def _other(cause: RootCause) -> Words:
     """Describe a root cause that has no wording of its own, by quoting its first findings."""
     lead = cause.evidence[0].finding
@@ -315,6 +326,7 @@ _WORDS: dict[Kind, Callable[[RootCause], Words]] = {
     Kind.NODE: _node,
     Kind.SERVICE: _service,
     Kind.UNVERIFIED: _unverified,
+    Kind.FAMILY: _family,
     Kind.UNSERVED: _unserved,
     Kind.UNPROTECTED: _unprotected,
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import NotRequired
 
 from typing_extensions import TypedDict
@@ -112,6 +113,29 @@ class LocalEndpoints(FailingServices):
     cluster: str
 
 
+class FamilyState(StrEnum):
+    """Why probes have not shown that a service works in an IP family."""
+
+    NEVER_ACCEPTED = "never_accepted"
+    PORT_NEVER_ACCEPTED = "port_never_accepted"
+    UNCHECKED = "unchecked"
+    UNDECIDED = "undecided"
+    """Too few probes have failed so far. Only predictions have this state."""
+
+
+class UnverifiedFamily(TypedDict):
+    """Services that have never accepted a probe in an IP family that local clients use.
+
+    ``state`` is never_accepted, port_never_accepted if other ports have accepted, or unchecked if
+    the agent's own pod lacks the family. ``in_use`` means that clients of that family go there.
+    """
+
+    family: str
+    state: str
+    in_use: bool
+    services: ServiceSample
+
+
 class PacketLoss(TypedDict):
     """The share of probes that time out. It applies to all services, or else to ``only``.
 
@@ -176,6 +200,7 @@ class PathRow(TypedDict):
     unreachable_zones: list[UnreachableZone]
     unreachable_nodes: NotRequired[UnreachableNodes | None]
     failing_services: NotRequired[list[FailingServices]]
+    unverified_families: NotRequired[list[UnverifiedFamily]]
     packet_loss: NotRequired[PacketLoss | None]
     drain_leaves: NotRequired[Remainder | None]
 

@@ -15,10 +15,11 @@ def refusing_ports(table: Table) -> set[ServicePort]:
     That suggests a wrong ``targetPort``. Nothing is returned if several services refuse and no
     probe of the cluster has ever succeeded, because a firewall is then the likelier cause.
     """
+    refused = (one.tried for one in table.families.values() if Result.REFUSED in one.results)
     found = {
         port
-        for service in table.services.values()
-        for port, group in service.ports.items()
+        for key in table.services.keys() & set().union(*refused)
+        for port, group in table.services[key].ports.items()
         if not group.ever_accepted
         and group.seen.failures >= _REFUSALS
         and {target.result for target in group.targets} - {None} == {Result.REFUSED}

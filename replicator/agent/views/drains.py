@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from heapq import nsmallest
 
@@ -10,6 +10,8 @@ from clusters.model import Endpoints, ServiceKey
 from clusters.reading.global_service import TARGETS_BACKEND_PODS
 from replicator.agent.import_pipeline import ImportPipeline
 from replicator.agent.views.drain_obstacles import is_shadowed, obstacle
+from replicator.agent.views.probe_doubts import ProbeDoubts
+from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.api.schema.impact import (
     EVACUATE,
     LOAD_BALANCER,
@@ -37,7 +39,7 @@ from replicator.routing.impact import (
     ready_for_clients,
     without,
 )
-from replicator.routing.model import Cause, Inputs, Output, Reachability, Route
+from replicator.routing.model import Inputs, Output, Reachability
 
 PAGE = 100
 """Services evaluated per request, which bounds the event-loop step and the response size."""
@@ -56,6 +58,7 @@ class DrainViews:
 
     imports: ImportPipeline
     decisions: Decisions
+    families: Callable[[], UnverifiedFamilies | None] = lambda: None
 
     def impact(self, what: WhatIf, after: str) -> Impact:
         """Return the affected services among the next :data:`PAGE` that sort after ``after``."""
@@ -73,16 +76,17 @@ class DrainViews:
         if local and what.scenario == OUTAGE:
             keys = []  # the clients go down with their cluster
         path = router.reported_path(what.cluster)
+        doubts = ProbeDoubts(router.paths, self.families())
         return {
-            "items": [row for key in keys for row in self._prediction(what, key)],
+            "items": [row for key in keys for row in self._prediction(what, key, doubts)],
             "next": str(keys[-1]) if len(keys) == PAGE else None,
             "automatic": path is not None and path.state is not Reachability.UNVERIFIED,
         }
 
-    def _prediction(self, what: WhatIf, key: ServiceKey) -> list[ImpactRow]:
+    def _prediction(self, what: WhatIf, key: ServiceKey, doubts: ProbeDoubts) -> list[ImpactRow]:
         """Return the rows of a service. One that meets a bug cannot be expected to move."""
         rows = self.imports.router.defects.attempt(
-            "predicting", key, lambda: [*self._rows(what, key)]
+            "predicting", key, lambda: [*self._rows(what, key, doubts)]
         )
         if rows is not None:
             return rows
@@ -101,7 +105,7 @@ class DrainViews:
             }
         ]
 
-    def _rows(self, what: WhatIf, key: ServiceKey) -> Iterator[ImpactRow]:
+    def _rows(self, what: WhatIf, key: ServiceKey, doubts: ProbeDoubts) -> Iterator[ImpactRow]:
         imports = self.imports
         router, inventory = imports.router, imports.inventory
         view = router.read(key)
@@ -113,7 +117,7 @@ class DrainViews:
         if imports.writer is not None and key in imports.writer.waiting:
             outputs = {one: None for one in outputs if one not in view.outputs}  # no namespace
         for output in outputs:
-            if (row := self._row(what, view, output)) is not None:
+            if (row := self._row(what, view, output, doubts)) is not None:
                 yield row
         if what.cluster == view.cluster:
             yield from self._health_rows(what, key)
@@ -175,7 +179,9 @@ class DrainViews:
             row["cause"] = f"the health Service keeps passing, because {NO_TAKER}"
         yield row
 
-    def _row(self, what: WhatIf, view: ServiceView, output: Output) -> ImpactRow | None:
+    def _row(
+        self, what: WhatIf, view: ServiceView, output: Output, doubts: ProbeDoubts
+    ) -> ImpactRow | None:
         cluster = what.cluster
         if cluster == view.cluster and what.scenario != EVACUATE:
             weighted = output is Output.XDS and what.scenario == WEIGHT
@@ -215,18 +221,8 @@ class DrainViews:
             row["cause"] = cause or _SELECTOR
         if part is not None and part.members:
             row["members"], row["members_lose_names"] = part.members, not part.endpoints.ready
-        # A service that is lost has no cluster afterwards, but its last resort explains the loss.
-        if failing := [name for name in after.active if self._fails_probes(name, after)]:
-            row["failing_probes"] = failing
+        doubts.add_to(row, inputs, after)
         return row
-
-    def _fails_probes(self, cluster: str, after: Route) -> bool:
-        path = self.imports.router.paths.get(cluster)
-        if path is None:
-            return False
-        if path.cause is Cause.NO_ANSWER or after.clusters[cluster].unreachable_nodes:
-            return True
-        return any(scope.service == after.key for scope in path.verdicts)
 
     def _inputs(self, what: WhatIf, view: ServiceView, output: Output) -> tuple[Inputs, Inputs]:
         """Return the routing inputs before and after the change."""

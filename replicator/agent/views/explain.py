@@ -28,6 +28,7 @@ from replicator.agent.views.route_history import timelines_of
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import failover_obstacle, trace_of
+from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.api.feed import Committed, Feed, Removed
 from replicator.api.schema.endpoints import RouteTimeline
 from replicator.api.schema.explain import ExplainedEndpoint, Explanation
@@ -84,13 +85,14 @@ class Explanations:
     mtu: MtuTests
     facts: Callable[[], FactReader]
     prober: Prober
+    families: Callable[[], UnverifiedFamilies]
 
     @property
     def routing(self) -> RoutingReport:
         """The client impact across all services."""
         planner = self.local.imports.planner
         failures = cache(partial(current_failures, self.prober))
-        return RoutingReport(planner, self.replica.decisions, self.clock, failures)
+        return RoutingReport(planner, self.replica.decisions, self.clock, failures, self.families())
 
     def explain(self, key: ServiceKey, address: str | None) -> Explanation:
         """Explain a service, or one of its addresses. Its internal errors are the first warning."""

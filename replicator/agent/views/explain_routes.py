@@ -8,7 +8,9 @@ from clusters.model import Endpoint, ServiceKey
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.controllers.unused_pods import OUT_OF_USE
+from replicator.diagnosis.family_findings import of_family
 from replicator.diagnosis.probe_findings import of_packet_loss, of_services
+from replicator.formats.routing import FamilyState
 from replicator.origins.decisions import DRAIN, FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
 from replicator.routing.demands import ready_by_family
@@ -100,6 +102,7 @@ class ServiceRoutes:
                 yield f"{of_packet_loss(name, loss)}."
             for row in self._report.failing_services(name, self.key):
                 yield f"{of_services(name, row)}."
+        yield from dict.fromkeys(self._family_warnings())
         yield from dict.fromkeys(one.message for one in self._warnings)
         if setting := self._hinted_by(Output.GLOBAL):
             yield (
@@ -107,6 +110,13 @@ class ServiceRoutes:
                 "nearby local pod is ready, despite min-ready and affinity none. kube-proxy is "
                 f"not affected. In that mode, remove {setting}."
             )
+
+    def _family_warnings(self) -> Iterator[str]:
+        used = {self.key} if self._report.planner.renderer.writes(self.key) else set()
+        for name in sorted({name for one in self.routes.values() for name in one.clusters}):
+            for row in self._report.unverified_families(name, used, self.key):
+                place = f"In {self.view.cluster}, " if row["state"] == FamilyState.UNCHECKED else ""
+                yield f"{place}{of_family(name, row)}."
 
     def _hinted_by(self, output: Output) -> str:
         """Return the setting that gives topology hints to local pods that should share traffic."""

@@ -16,6 +16,7 @@ from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
 from replicator.agent.views.member_routes import members_by_cluster
+from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.formats.routing import (
@@ -34,6 +35,7 @@ from replicator.formats.routing import (
     ServiceWarning,
     UnreachableNodes,
     UnreachableZone,
+    UnverifiedFamily,
 )
 from replicator.origins.decisions import DRAIN, EVACUATE, WEIGHT, Decision, Subject
 from replicator.replication.decisions import Decisions
@@ -104,6 +106,7 @@ class RoutingReport:
     clock: Clock
     failures: Callable[[str], Mapping[VerdictScope, Cause]] = lambda _: {}
     """Returns how the latest probes of a cluster and of its parts have failed."""
+    families: UnverifiedFamilies | None = None
 
     def status(self) -> RoutingStatus:
         """Return the ``routing`` part of the status document."""
@@ -317,7 +320,7 @@ class RoutingReport:
                 if all(self.path(name).cause is Cause.NO_ANSWER for name in group.summary.active):
                     at_risk |= group.keys
         unprobed = unprobed_on_suspect(self.planner.router, cluster, serves)
-        return {
+        row: PathRow = {
             "cluster": cluster,
             "state": path.state.value,
             "since": str(path.since_ns) if path.since_ns else None,
@@ -339,6 +342,35 @@ class RoutingReport:
             "packet_loss": self.packet_loss(cluster),
             "drain_leaves": left,
         }
+        if self.families and self.families.of_cluster(cluster):
+            used = (group.keys for group in groups if cluster in group.summary.active)
+            row["unverified_families"] = self.unverified_families(cluster, set().union(*used))
+        return row
+
+    def unverified_families(
+        self, cluster: str, used: set[ServiceKey], only: ServiceKey | None = None
+    ) -> list[UnverifiedFamily]:
+        """Group the services that have never accepted a probe in one IP family of a cluster.
+
+        Only those in ``used`` can have clients there.
+        """
+        rows: list[UnverifiedFamily] = []
+        if self.families is None:
+            return rows
+        for (family, state), found in self.families.of_cluster(cluster).items():
+            keys = found & {only} if only else found
+            active = self.families.in_use(cluster, family, keys & used)
+            rows += [
+                {
+                    "family": family,
+                    "state": state.value,
+                    "in_use": in_use,
+                    "services": _sample(some),
+                }
+                for in_use, some in ((True, active), (False, keys - active))
+                if some
+            ]
+        return rows
 
     def packet_loss(self, cluster: str, routes: Routes | None = None) -> PacketLoss | None:
         """Describe the loss on the path to a reachable cluster, and what ``routes`` do about it.
@@ -430,12 +462,15 @@ class RoutingReport:
     ) -> list[FailingServices]:
         """Group the services that fail in a cluster, unless the whole cluster does."""
         path, source = self.path(cluster), ReportingSource(self.planner.router)
+        unchecked = self.families.cannot_probe(cluster) if self.families else ()
         answers = path.state is Reachability.REACHABLE
         groups = defaultdict[tuple[str, bool], dict[VerdictScope, ServiceKey]](dict)
         for scope, verdict in (
             () if path.state is Reachability.UNREACHABLE else path.verdicts.items()
         ):
             if (key := scope.service) is None or only not in {None, key}:
+                continue
+            if key in unchecked and not verdict.unreachable:
                 continue
             explained = scope.address and VerdictScope(service=key) in path.verdicts
             # A verdict waits for a while for a deleted service, in case it is created again.

@@ -27,6 +27,19 @@ class WhatIf(NamedTuple):
     """The drain also takes the last ready endpoints."""
 
 
+class FamilyDoubt(TypedDict):
+    """An IP family in which clients would go to a cluster that has never accepted a probe in it.
+
+    `state` is as in the status, or undecided while few probes have failed. `other_failures` means
+    that the cluster is in `failing_probes` for another reason too.
+    """
+
+    cluster: str
+    family: str
+    state: str
+    other_failures: bool
+
+
 class ImpactRow(TypedDict):
     """One affected service; the effect is lost, stranded, immovable, below_min_ready or moved.
 
@@ -35,7 +48,7 @@ class ImpactRow(TypedDict):
     remaining clusters in which the service, or one of its ports, fails probes. `members` counts
     the cluster's pods that have DNS names of their own, and `members_lose_names` means that the
     change removes those names. The output load-balancer stands for a load balancer that targets
-    the pods of a Service with a backend.
+    the pods of a Service with a backend. `ready` counts a dual-stack pod once, as min-ready does.
     """
 
     namespace: str
@@ -48,6 +61,7 @@ class ImpactRow(TypedDict):
     min_ready: int
     cause: NotRequired[str]
     failing_probes: NotRequired[list[str]]
+    unverified_families: NotRequired[list[FamilyDoubt]]
     members: NotRequired[int]
     members_lose_names: NotRequired[bool]
 

@@ -1,0 +1,56 @@
+"""Says what probes hold against the clusters to which a prediction sends clients."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from replicator.agent.views.unverified_families import UnverifiedFamilies
+from replicator.api.schema.impact import FamilyDoubt, ImpactRow
+from replicator.formats.routing import FamilyState
+from replicator.routing.demands import ready_by_family
+from replicator.routing.model import Cause, DataPath, Inputs, Route
+
+_FAILING = {FamilyState.NEVER_ACCEPTED, FamilyState.PORT_NEVER_ACCEPTED}
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeDoubts:
+    """The probe results at the time of one prediction."""
+
+    paths: Mapping[str, DataPath]
+    families: UnverifiedFamilies | None
+
+    def add_to(self, row: ImpactRow, inputs: Inputs, after: Route) -> None:
+        """Add the failing probes and the unverified IP families of the route after a change."""
+        # A service that is lost has no cluster afterwards, but its last resort explains the loss.
+        for cluster in after.active:
+            fails = self._fails_probes(cluster, after)
+            states = self._unverified(cluster, inputs, after)
+            if fails or not _FAILING.isdisjoint(states.values()):
+                row.setdefault("failing_probes", []).append(cluster)
+            for family, state in states.items():
+                doubt = FamilyDoubt(
+                    cluster=cluster, family=family, state=state.value, other_failures=fails
+                )
+                row.setdefault("unverified_families", []).append(doubt)
+
+    def _fails_probes(self, cluster: str, after: Route) -> bool:
+        if (path := self.paths.get(cluster)) is None:
+            return False
+        if after.clusters[cluster].unreachable_nodes:
+            return True
+        if self.families and after.key in self.families.cannot_probe(cluster):
+            return False
+        has_verdict = any(scope.service == after.key for scope in path.verdicts)
+        return has_verdict or path.cause is Cause.NO_ANSWER
+
+    def _unverified(self, cluster: str, inputs: Inputs, after: Route) -> dict[str, FamilyState]:
+        """Leave out a family whose clients go elsewhere, as each has its own route."""
+        found = self.families.of_service(cluster, after.key) if self.families else ()
+        return {
+            family: state
+            for family, state in found
+            if not inputs.families or family in inputs.families
+            if family in ready_by_family(after.clusters[cluster].endpoints)
+        }
