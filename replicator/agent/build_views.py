@@ -26,6 +26,7 @@ from replicator.config import Config
 from replicator.connections.census import NoCensus
 from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics
+from replicator.probing.dialer import Dial
 from replicator.probing.source_address import CanSend
 from replicator.transport.tls import LiveTls
 
@@ -46,6 +47,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
     connections: OpenConnections | None,
     xds: XdsServer | None,
     mtu: MtuTests,
+    dial: Dial,
     can_send: CanSend,
 ) -> Views:
     """Create the views that back the operator API and health checks."""
@@ -97,6 +99,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
             clock,
             agent.feed,
             failover.settings,
+            dial,
             mtu,
             facts,
             failover.prober,

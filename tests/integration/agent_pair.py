@@ -13,9 +13,10 @@ CART = ServiceKey("shop", "cart")
 
 
 @contextlib.asynccontextmanager
-async def two_clusters(directory, **settings):
+async def two_clusters(directory, surroundings=None, **settings):
     async with AgentHarness(directory, WITH_STANDBY) as agents:
         agents.settings = settings
+        agents.surroundings = surroundings or agents.surroundings
         agents.export("fjord", "10.20.1.1")
         agents.export("mesa", "10.40.1.1")
         await agents.start_all("fjord-a", "mesa-a")

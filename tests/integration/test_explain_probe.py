@@ -1,6 +1,7 @@
 """``explain --probe`` against whole agents. The dialer opens no connection."""
 
 from contextlib import nullcontext
+from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import aiohttp
@@ -22,19 +23,22 @@ PROBE = "explain", "shop/cart", "--probe"
 
 
 @pytest.fixture
-def dialed(monkeypatch):
-    """The dialed addresses. Only 10.40.1.1 accepts."""
-    addresses = []
+def dialed():
+    """The addresses that the dialer of ``surroundings`` was given."""
+    return []
+
+
+@pytest.fixture
+def surroundings(dialed, monkeypatch):
+    """Only 10.40.1.1 accepts a connection."""
 
     def is_lost(probe):
-        addresses.append(probe.address)
+        dialed.append(probe.address)
         return probe.address != "10.40.1.1"
 
-    dial = ProbeDialer(0.012, waits=False).fail(is_lost)
-    monkeypatch.setattr("replicator.agent.views.explain.dial_tcp", dial)
     # Virtual time stands still while the CLI runs in its thread.
     monkeypatch.setattr("replicator.api.probe_limiter.PAUSE_SECONDS", 0.0)
-    return addresses
+    return Surroundings(dial=ProbeDialer(0.012, waits=False).fail(is_lost))
 
 
 def allow_probes(agents):
@@ -54,9 +58,9 @@ async def test_explain_probe_follows_the_handshake_setting(tmp_path, capsys, mon
 
 @in_virtual_time
 async def test_explain_probe_prints_each_result_and_exits_1_if_a_connection_fails(
-    tmp_path, capsys, dialed
+    tmp_path, capsys, surroundings, dialed
 ):
-    async with two_clusters(tmp_path) as agents:
+    async with two_clusters(tmp_path, surroundings) as agents:
         allow_probes(agents)
         assert ((await run_cli(agents, capsys, *PROBE[:2])).status, dialed) == (0, [])
         good = await run_cli(agents, capsys, *PROBE, "--at", "fjord")
@@ -74,9 +78,10 @@ async def test_explain_probe_prints_each_result_and_exits_1_if_a_connection_fail
 
 @in_virtual_time
 async def test_explain_probe_fails_with_the_reason_when_nothing_can_be_probed(
-    tmp_path, capsys, dialed
+    tmp_path, capsys, surroundings, dialed
 ):
-    async with two_clusters(tmp_path, networks={"*": ["10.20.0.0/16", "10.40.0.0/16"]}) as agents:
+    networks = {"*": ["10.20.0.0/16", "10.40.0.0/16"]}
+    async with two_clusters(tmp_path, surroundings, networks=networks) as agents:
         off = await run_cli(agents, capsys, *PROBE)
         assert (off.status, off.error[:18]) == (1, "nothing was probed")
         assert "Skipped in mesa: all endpoints: probes.enabled is auto" in off.out
@@ -92,9 +97,9 @@ async def test_explain_probe_fails_with_the_reason_when_nothing_can_be_probed(
 
 
 @in_virtual_time
-async def test_browsers_peers_and_invalid_bodies_trigger_no_probe(tmp_path, dialed):
+async def test_browsers_peers_and_invalid_bodies_trigger_no_probe(tmp_path, surroundings, dialed):
     body = {"namespace": "shop", "service": "cart", "address": None}
-    async with two_clusters(tmp_path) as agents:
+    async with two_clusters(tmp_path, surroundings) as agents:
         allow_probes(agents)
         connector = aiohttp.UnixConnector(f"{tmp_path / 'fjord-a'}.sock")
         async with aiohttp.ClientSession("http://localhost", connector=connector) as session:
@@ -134,16 +139,13 @@ def test_explain_probe_reports_an_agent_without_the_probe_api_as_outdated():
         ({"loss": 1.0}, 0, "cannot tell whether full-size packets pass: pings get no answer"),
     ],
 )
-@pytest.mark.usefixtures("dialed")
 @in_virtual_time
 async def test_explain_probe_shows_the_mtu_test_and_fails_only_for_a_black_hole(
-    tmp_path, capsys, monkeypatch, path, status, text
+    tmp_path, capsys, surroundings, path, status, text
 ):
     packets = FakePackets()
     vars(packets).update(path)
-    surroundings = Surroundings(packets=packets)
-    monkeypatch.setattr("testbed.virtual.agent_harness.Surroundings", lambda: surroundings)
-    async with two_clusters(tmp_path) as agents:
+    async with two_clusters(tmp_path, replace(surroundings, packets=packets)) as agents:
         allow_probes(agents)
         report = await agents["fjord-a"].views.explanations.probe(ServiceKey("shop", "cart"), None)
     show_probes(report, Format.TABLE)
@@ -154,23 +156,19 @@ async def test_explain_probe_shows_the_mtu_test_and_fails_only_for_a_black_hole(
 
 
 @pytest.mark.parametrize("busy_for", [0, 1, 2])
-@pytest.mark.usefixtures("dialed")
 @in_virtual_time
 async def test_explain_probe_finds_a_black_hole_after_another_test_used_up_the_icmp_limit(
-    tmp_path, monkeypatch, busy_for
+    tmp_path, surroundings, busy_for
 ):
     packets = RateLimitedPackets()
     packets.limits = {"10.40.1.1": 1400}
-    surroundings = Surroundings(packets=packets)
-    monkeypatch.setattr("testbed.virtual.agent_harness.Surroundings", lambda: surroundings)
-    async with two_clusters(tmp_path) as agents:
+    async with two_clusters(tmp_path, replace(surroundings, packets=packets)) as agents:
         allow_probes(agents)
         packets.use_up(after=busy_for)
         report = await agents["fjord-a"].views.explanations.probe(ServiceKey("shop", "cart"), None)
     assert [(one["result"], one["passes"]) for one in report["mtu"]] == [("black_hole", 1400)]
 
 
-@pytest.mark.usefixtures("dialed")
 @in_virtual_time
 async def test_explain_probe_awaits_no_icmp_limit_in_a_cluster_that_blocks_icmp(
     tmp_path, monkeypatch
@@ -178,9 +176,8 @@ async def test_explain_probe_awaits_no_icmp_limit_in_a_cluster_that_blocks_icmp(
     packets = FakePackets()
     packets.loss = 1.0
     surroundings = Surroundings(packets=packets, dial=ProbeDialer(0.012))
-    monkeypatch.setattr("testbed.virtual.agent_harness.Surroundings", lambda: surroundings)
     monkeypatch.setattr("replicator.agent.failover.ProbeSettings.scope", lambda _: Scope())
-    async with two_clusters(tmp_path) as agents:
+    async with two_clusters(tmp_path, surroundings) as agents:
         explanations = agents["fjord-a"].views.explanations
         await agents.until(explanations.mtu.rows, 60)
         began = agents.clock.monotonic()

@@ -45,7 +45,7 @@ from replicator.origins.elements import (
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.origins.service_index import MOST_SHOWN
-from replicator.probing.dialer import dial_tcp
+from replicator.probing.dialer import Dial
 from replicator.probing.prober import Prober
 from replicator.protocol.signatures import signing_key
 from replicator.replication.replica import Replica
@@ -82,6 +82,7 @@ class Explanations:
     clock: Clock
     feed: Feed
     probes: ProbeSettings
+    dial: Dial
     mtu: MtuTests
     facts: Callable[[], FactReader]
     prober: Prober
@@ -186,7 +187,7 @@ class Explanations:
         report = await probe_service(
             router,
             self.probes.scope(),
-            dial_tcp,
+            self.dial,
             key,
             address,
             self.mtu.packets,
