@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Sequence
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -25,6 +25,7 @@ from replicator.cli.impact import (
     predict,
     report,
     require_evacuation,
+    result_of,
     unmoved_notes,
 )
 from replicator.cli.impact_policies import blocked_now
@@ -64,6 +65,9 @@ from replicator.origins.decisions import (
     subject_of,
 )
 
+if TYPE_CHECKING:
+    from replicator.cli.results import DecisionResult
+
 _DELAY_REJECTED = (
     "this agent is too old to accept a closing delay, so the drain closes no connections; "
     "upgrade it, or repeat the command with another cluster's agent"
@@ -99,7 +103,7 @@ ForOption = Annotated[
 ]
 
 
-def _expiry(response: Json) -> str:
+def _expiry(response: DecisionResult) -> str:
     """Describe when a decision ends, and why if that is not the time requested with --for."""
     if not (response["ends"] and response["in_force"]):
         return ""
@@ -135,7 +139,7 @@ def _show(
         raise CheckFailedError(message, cure=cure, code="not_told")
 
 
-def _check_moves(ctx: typer.Context, result: Json, agent: str, what: WhatIf) -> bool:
+def _check_moves(ctx: typer.Context, result: DecisionResult, agent: str, what: WhatIf) -> bool:
     """Add the clients that a decision leaves in place to its result; return whether all move.
 
     This runs after the decision and its writes, so that the queries cannot delay a drain.
@@ -144,7 +148,7 @@ def _check_moves(ctx: typer.Context, result: Json, agent: str, what: WhatIf) -> 
         found = predict(agent, what, decided=True)
     except ReplicatorError as error:
         result["notes"].append(f"could not check which clients move: {error.message}")
-        found = {"items": [], "unmoved": [], "unchecked": [], "checked": []}
+        found = result_of(what, {})
     unmoved, named = found["unmoved"], {one["cluster"] for one in result.get("unconfirmed", ())}
     result |= {"unmoved": unmoved, "unchecked": found["unchecked"], "checked": found["checked"]}
     result["notes"] += unmoved_notes(unmoved, what.cluster)
@@ -326,23 +330,25 @@ def drain(  # noqa: PLR0913 - the options of a command
         raise CheckFailedError(message, cure=cure, code="connections_remain")
 
 
-def _extent(result: Json, spared: str | None) -> str:
+def _extent(result: DecisionResult, spared: str | None) -> str:
     """Return the verb of a drain's heading, which is definite only if all clients were checked."""
     unknown = {one["cluster"] for one in (*result["unchecked"], *result.get("unconfirmed", ()))}
     return "is" if result["checked"] and unknown <= {spared} else "may be only partly"
 
 
-def _wait(result: Json, agent: str, spared: str | None, seconds: float, *, delayed: bool) -> bool:
+def _wait(
+    result: DecisionResult, agent: str, spared: str | None, seconds: float, *, delayed: bool
+) -> bool:
     """Wait for a drain's writes and closings. Return whether the awaited connections ended."""
     deadline = time.monotonic() + seconds
-    result |= wait_for(agent, result, seconds)
+    result |= wait_for(agent, result, seconds)  # type: ignore[typeddict-item]  # keys of its base
     result["late"] = [name for name in result["late"] if name not in result["confirmed"]]
     for one in result["unconfirmed"]:
         result["notes"].append(f"could not confirm {one['cluster']}: {one['reason']}")
     clusters = [name for name in result["confirmed"] if name != spared]
     counts = drain_connections.wait_for_closing(agent, result, clusters, deadline, delayed=delayed)
     result["connections"] = counts
-    result["notes"] += drain_connections.describe(counts, result["cluster"])
+    result["notes"] += drain_connections.describe(counts, str(result["cluster"]))
     unknown = any(one["cluster"] != spared for one in result["unconfirmed"])
     unknown |= any(one["uncounted"] for one in counts.values())
     return not (drain_connections.awaited(counts, delayed=delayed) or (delayed and unknown))

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import asdict
+from typing import TYPE_CHECKING, cast
 
 import typer
 
@@ -49,8 +50,11 @@ from replicator.diagnosis.reports import (
 )
 from replicator.diagnosis.wording import names_of
 from replicator.errors import ReplicatorError
-from replicator.formats import Json
 from replicator.units import plural
+
+if TYPE_CHECKING:
+    from replicator.cli.results import DoctorItem, DoctorResult
+    from replicator.formats.errors import ErrorText
 
 _MAX_BESIDE_FAULTS = 3
 """The number of warnings and notices that are shown while there is a fault."""
@@ -68,10 +72,14 @@ def _diagnose_all(agent: str) -> tuple[Reports, Coverage]:
     return cross_checked(statuses), coverage_of(statuses)
 
 
-def _rows(found: Mapping[Finding, list[str]]) -> list[Json]:
+def _rows(found: Mapping[Finding, list[str]]) -> list[DoctorItem]:
     return [
-        {"cluster": seen[0], "seen_in": seen, "exit_status": one.exit_status}
-        | Problem.from_json(one.to_json()).to_json()
+        {
+            "cluster": seen[0],
+            "seen_in": seen,
+            "exit_status": one.exit_status,
+            **cast("ErrorText", Problem.from_json(one.to_json()).to_json()),
+        }
         for one, seen in found.items()
     ]
 
@@ -182,9 +190,14 @@ def doctor(
     notices = notices_in(statuses) | dict.fromkeys(policies.notices() if policies else (), local)
     entries = entries_of(statuses, found, time.time_ns())
     if output not in PEOPLE:
-        causes = [asdict(one) for one in entries]
-        document = {"causes": causes, "items": _rows(found), "notices": _rows(notices)}
-        show_document({**document, **coverage, **policies_json(policies)}, output)
+        document: DoctorResult = {
+            "causes": [asdict(one) for one in entries],
+            "items": _rows(found),
+            "notices": _rows(notices),
+            **coverage,
+            **policies_json(policies),
+        }
+        show_document(document, output)
     elif not found and not notices:
         say(f"Nothing is wrong in {', '.join(statuses)}.")
     elif exit_status([*found]) and output is not Format.WIDE:

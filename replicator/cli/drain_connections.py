@@ -5,14 +5,19 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING
 
 from clusters.fairness import in_turns, namespace_of
 from replicator.cli import open_connections
 from replicator.cli.all_agents import query_all
 from replicator.console.output import connect, show_note
 from replicator.errors import ReplicatorError
-from replicator.formats import Json
 from replicator.units import plural
+
+if TYPE_CHECKING:
+    from replicator.api.schema.connections import OpenConnections
+    from replicator.api.schema.decisions import TakenDecision
+    from replicator.cli.results import CountedConnections
 
 _ATTEMPTS = 3
 """Counts in a row after which a node or a cluster that gives none is no longer awaited."""
@@ -51,17 +56,17 @@ def _stay(clusters: Sequence[str], why: str) -> str:
 
 
 def wait_for_closing(
-    agent: str, drain: Json, clusters: Sequence[str], deadline: float, *, delayed: bool
-) -> Json:
+    agent: str, drain: TakenDecision, clusters: Sequence[str], deadline: float, *, delayed: bool
+) -> dict[str, CountedConnections]:
     """Count the connections from ``clusters`` until those with a closing delay have ended.
 
     ``delayed`` means that the drain has a delay, and then all are awaited. Returns the count of
     each cluster. ``deadline`` is a monotonic time.
     """
 
-    def count(name: str) -> Json:
+    def count(name: str) -> CountedConnections:
         client = connect(agent, name)
-        return open_connections.count(client, drain["cluster"], drain["service"] or "")
+        return open_connections.count(client, str(drain["cluster"]), drain["service"] or "")
 
     incomplete, shown = 0, ""
     while True:
@@ -79,17 +84,17 @@ def wait_for_closing(
         time.sleep(_RETRY_SECONDS)
 
 
-def _may_answer(found: Json) -> bool:
+def _may_answer(found: CountedConnections) -> bool:
     return found["node_agents"] is not False and any(not g["services"] for g in found["uncounted"])
 
 
-def awaited(counts: Mapping[str, Json], *, delayed: bool) -> list[Json]:
+def awaited(counts: Mapping[str, CountedConnections], *, delayed: bool) -> list[OpenConnections]:
     """Return the rows of the connections that a drain waits for."""
     rows = (row for one in counts.values() for row in one["items"] if row.get("awaited", True))
     return [row for row in rows if delayed or not row["stay"]]
 
 
-def _remaining(rows: Sequence[Json]) -> str:
+def _remaining(rows: Sequence[OpenConnections]) -> str:
     largest = sorted(rows, key=lambda row: -row["connections"])
     names = in_turns(dict.fromkeys(row["service"] for row in largest), namespace_of)
     shown = [row for row in rows if row["service"] in names[:_SERVICES]]
@@ -98,7 +103,7 @@ def _remaining(rows: Sequence[Json]) -> str:
     return f"{total}: {open_connections.totals(shown, 'service')}{more}"
 
 
-def describe(counts: Mapping[str, Json], drained: str) -> list[str]:
+def describe(counts: Mapping[str, CountedConnections], drained: str) -> list[str]:
     """Say how many connections remain in each cluster, and where that is unknown."""
     notes, unable, empty = list[str](), dict[str, list[str]](), list[str]()
     for name, found in counts.items():

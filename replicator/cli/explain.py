@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ipaddress import ip_address
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -37,7 +37,12 @@ from replicator.console.suggestions import no_endpoint, service_name
 from replicator.diagnosis.policies.report import PolicyReport
 from replicator.diagnosis.steps import Step
 from replicator.errors import CheckFailedError, InputError, ReplicatorError
-from replicator.formats import Json
+
+if TYPE_CHECKING:
+    from replicator.api.schema.explain import ExplainedRoute
+    from replicator.api.schema.explain_probe import ProbeReport
+    from replicator.cli.results import CountedConnections, ExplainResult
+    from replicator.formats.traces import TraceRow
 
 _Subject = Annotated[
     str, typer.Argument(metavar="NAMESPACE/SERVICE[/ADDRESS]", help="The service or endpoint.")
@@ -65,7 +70,7 @@ def parse_subject(text: str) -> tuple[str, str, str | None]:
     return str(chosen.namespace), str(chosen.service), canonical
 
 
-def _check_policies(ctx: typer.Context, agent: str, document: Json) -> PolicyReport | None:
+def _check_policies(ctx: typer.Context, agent: str, document: ExplainResult) -> PolicyReport | None:
     """Check whether the clients may reach the remote clusters of an explanation's routes."""
     here, service = str(document["cluster"]), service_name(document)
     clusters = {row["cluster"] for one in document.get("routes", ()) for row in one["clusters"]}
@@ -76,7 +81,7 @@ def _check_policies(ctx: typer.Context, agent: str, document: Json) -> PolicyRep
     return report
 
 
-def _name_skipped_addresses(agent: str, document: Json) -> None:
+def _name_skipped_addresses(agent: str, document: ExplainResult) -> None:
     """Ask the clusters that export no endpoint whether they skip some, which only they know."""
     cause = document.get("cause")
     if not cause or cause["step"] != Step.NO_PODS:
@@ -90,7 +95,8 @@ def _name_skipped_addresses(agent: str, document: Json) -> None:
         if not isinstance(answer, ReplicatorError):
             theirs = answer.get("cause") or {}
             if (theirs.get("step"), theirs.get("clusters")) == (Step.ADDRESSES, [cluster]):
-                cause |= {key: theirs[key] for key in ("step", "clusters", "message", "cure")}
+                cause["step"], cause["clusters"] = theirs["step"], theirs["clusters"]
+                cause["message"], cause["cure"] = theirs["message"], theirs["cure"]
                 return
 
 
@@ -113,7 +119,7 @@ def explain(
     if probe and at is not None and at != connect(agent).status()["agent"]["cluster"]:
         message = "--probe cannot be used with --at: an agent opens no connections for its peers"
         raise InputError(message, cure=f"query the agent of {at} with --context or --agent")
-    document = client.explain(namespace, name, address)
+    document = cast("ExplainResult", client.explain(namespace, name, address))
     _check_explained(document, output)
     _name_skipped_addresses(agent, document)
     complete_cause(agent, document)
@@ -121,10 +127,10 @@ def explain(
     if address is None and document.get("routes"):
         document["connections"] = open_connections.count(client, service=f"{namespace}/{name}")
     if probe:
-        document["probe"] = client.probe(namespace, name, address)
+        document["probe"] = cast("ProbeReport", client.probe(namespace, name, address))
     policies = _check_policies(ctx, agent, document)
     if output not in PEOPLE:
-        show_document(document | policies_json(policies), output)
+        show_document({**document, **policies_json(policies)}, output)
     else:
         show_cause(document)
         _show_routes(document, kubernetes=_has_kubernetes(agent))
@@ -144,7 +150,7 @@ def _has_kubernetes(agent: str) -> bool:
     return bool(source.get("kind") != "directory")
 
 
-def _check_explained(document: Json, output: Format) -> None:
+def _check_explained(document: ExplainResult, output: Format) -> None:
     """Fail with the agent's internal error, because empty lists would suggest a missing service."""
     if document.get("unexplained"):
         if output not in PEOPLE:
@@ -152,19 +158,19 @@ def _check_explained(document: Json, output: Format) -> None:
         raise CheckFailedError(" ".join(document["warnings"]), code="internal")
 
 
-def _has_endpoints(document: Json) -> bool:
+def _has_endpoints(document: ExplainResult) -> bool:
     routed = any(route["clusters"] for route in document.get("routes", ()))
     known = document["endpoints"] or document.get("last_known")
     return bool(known) or (routed and document["address"] is None)
 
 
-def _title(route: Json, cause: Json | None) -> str:
+def _title(route: ExplainedRoute, cause: TraceRow | None) -> str:
     if cause and cause["step"] == Step.NOT_OPTED_IN and route["output"] == "discovery":
         return f"{route['title']} (not for clients of a Service)"
     return str(route["title"])
 
 
-def _show_routes(document: Json, *, kubernetes: bool) -> None:
+def _show_routes(document: ExplainResult, *, kubernetes: bool) -> None:
     for route in document.get("routes", ()):
         since = "" if route["outcome"] == "normal" else f" Since {tables.moment(route['since'])}."
         dated = route.get("dated_message") if since else None
@@ -183,7 +189,7 @@ def _show_routes(document: Json, *, kubernetes: bool) -> None:
             say(f"Warning: {warning}")
 
 
-def _show_connections(found: Json, cluster: str) -> None:
+def _show_connections(found: CountedConnections, cluster: str) -> None:
     if found["node_agents"] is False:
         why = found["uncounted"][0]["reason"]
         say(f"Only new connections follow a route in {cluster}, and open ones stay: {why}.")
@@ -195,7 +201,7 @@ def _show_connections(found: Json, cluster: str) -> None:
         say(f"Note: {gap}.")
 
 
-def _show_endpoints(document: Json, subject: str) -> None:
+def _show_endpoints(document: ExplainResult, subject: str) -> None:
     whole = document["address"] is None
     for sentence in document["told"] if whole else ():
         say_wrapped(sentence)

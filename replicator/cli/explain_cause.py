@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from math import inf
+from typing import TYPE_CHECKING, cast
 
 from clusters.problem import Problem
 from replicator.api.address import parse_address
@@ -13,14 +14,18 @@ from replicator.diagnosis.coverage import coverage_of
 from replicator.diagnosis.findings import LATE_SECONDS
 from replicator.diagnosis.steps import Trace, not_exported, with_export_cause
 from replicator.errors import ReplicatorError, UnreachableError
-from replicator.formats import Json
 from replicator.units import listed
+
+if TYPE_CHECKING:
+    from replicator.api.schema.explain import Explanation
+    from replicator.cli.results import ExplainResult, FailedOptIn
+    from replicator.formats.errors import ErrorText
 
 _PATIENCE_SECONDS = 2.0
 _MAX_QUERIES = 32
 
 
-def complete_cause(agent: str, document: Json) -> None:
+def complete_cause(agent: str, document: ExplainResult) -> None:
     """Add what the other clusters' agents know about the service's opt-ins to an explanation."""
     if "cause" not in document:  # The agent is too old to trace a service.
         return
@@ -28,14 +33,13 @@ def complete_cause(agent: str, document: Json) -> None:
     heard = [cluster for cluster, seconds in silences.items() if seconds <= LATE_SECONDS]
     answers = _explanations(agent, document, heard)
     missing = sorted(silences.keys() - answers.keys())
-    document.update(
-        coverage_of(dict.fromkeys(missing, UnreachableError("its agent did not answer")))
-    )
+    coverage = coverage_of(dict.fromkeys(missing, UnreachableError("its agent did not answer")))
+    document["complete"], document["unchecked"] = coverage["complete"], coverage["unchecked"]
     if names := listed(missing):
         note = f"{names} did not answer, so a failed export there would not be shown"
         document["notes"].append(note)
     document["failed_opt_ins"] = [
-        {"cluster": cluster} | Problem.from_json(row).to_json()
+        _failed_opt_in(cluster, row)
         for cluster, answer in answers.items()
         for row in answer.get("failed_opt_ins", ())
     ]
@@ -48,13 +52,21 @@ def complete_cause(agent: str, document: Json) -> None:
         document["cause"] = with_export_cause(Trace.of(row), exports).row(row["services"])
 
 
-def _explanations(agent: str, document: Json, clusters: list[str]) -> dict[str, Json]:
+def _failed_opt_in(cluster: str, row: ErrorText) -> FailedOptIn:
+    return {"cluster": cluster, **cast("ErrorText", Problem.from_json(row).to_json())}
+
+
+def _explanations(
+    agent: str, document: ExplainResult, clusters: list[str]
+) -> dict[str, Explanation]:
     """Ask all ``clusters`` at once, so that frozen agents delay the command only once."""
 
-    def ask(cluster: str) -> Json | None:
+    def ask(cluster: str) -> Explanation | None:
         client = AgentClient(parse_address(agent), patience=_PATIENCE_SECONDS, at=cluster)
         try:
-            return client.explain(document["namespace"], document["service"], None)
+            return cast(
+                "Explanation", client.explain(document["namespace"], document["service"], None)
+            )
         except ReplicatorError:
             return None
 
@@ -74,7 +86,7 @@ def _silences(agent: str) -> dict[str, float]:
     return found
 
 
-def show_cause(document: Json) -> None:
+def show_cause(document: ExplainResult) -> None:
     """Print why clients lack endpoints, and each opt-in that had no effect."""
     if row := document.get("cause"):
         found = Trace.of(row)
@@ -85,7 +97,7 @@ def show_cause(document: Json) -> None:
     if message := document.get("out_of_use"):
         say(f"{document['namespace']}/{document['service']}: {message}")
         say("")
-    for row in document.get("failed_opt_ins", ()):
-        say(f"{row['cluster']}: warning: {row['message']}")
-        say(f"    {row['cure']}")
+    for opt_in in cast("list[FailedOptIn]", document.get("failed_opt_ins", [])):
+        say(f"{opt_in['cluster']}: warning: {opt_in['message']}")
+        say(f"    {opt_in['cure']}")
         say("")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from itertools import groupby
 from operator import itemgetter
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from replicator.api.address import TcpAddress
 from replicator.console import tables as c
@@ -16,6 +16,7 @@ from replicator.errors import CheckFailedError
 from replicator.formats import Json
 
 if TYPE_CHECKING:
+    from replicator.api.schema.explain_probe import ProbeReport, ProbeResult
     from replicator.formats.mtu import MtuResult
 
 
@@ -35,15 +36,15 @@ _CAUSES = {
 }
 
 
-def _cause(result: Json) -> str:
+def _cause(result: ProbeResult) -> str:
     return _CAUSES.get(result["result"], str(result["result"]))
 
 
-def _zone_rows(results: list[Json]) -> list[Json]:
+def _zone_rows(results: list[ProbeResult]) -> list[Json]:
     rows = []
     for (cluster, zone), group in groupby(results, key=itemgetter("cluster", "zone")):
         found = list(group)
-        rtts = [one["rtt_ms"] for one in found if one["result"] == _ACCEPTED]
+        rtts = [one["rtt_ms"] or 0.0 for one in found if one["result"] == _ACCEPTED]
         failures = Counter(_cause(one) for one in found if one["result"] != _ACCEPTED)
         rows.append(
             {
@@ -57,11 +58,11 @@ def _zone_rows(results: list[Json]) -> list[Json]:
     return rows
 
 
-def _mtu_line(test: Json) -> str:
+def _mtu_line(test: MtuResult) -> str:
     start, size = f"MTU to {test['cluster']}:", test["size"]
     if test["result"] == "black_hole":
         node = f" on node {test['node']}" if test["node"] else ""
-        sizes = black_hole(cast("MtuResult", test))
+        sizes = black_hole(test)
         return f"{start} black hole at {test['address']}{node}: {sizes}."
     if test["result"] == "ok":
         return f"{start} full-size packets ({size} bytes) pass in both directions."
@@ -71,7 +72,7 @@ def _mtu_line(test: Json) -> str:
     return f"{start} cannot tell whether full-size packets pass: {test['detail']}."
 
 
-def show_probes(report: Json, output: Format) -> None:
+def show_probes(report: ProbeReport, output: Format) -> None:
     """Print the results by zone, each failure, the MTU tests, and what was skipped."""
     say("")
     if report["results"]:
@@ -84,11 +85,11 @@ def show_probes(report: Json, output: Format) -> None:
             say(f"Failed in {one['cluster']}: {target}{node}: {_cause(one)}.")
     for line in dict.fromkeys(map(_mtu_line, report.get("mtu") or [])):
         say(line)
-    for one in report["skipped"]:
-        say(f"Skipped in {one['cluster']}: {one['message']}.")
+    for skip in report["skipped"]:
+        say(f"Skipped in {skip['cluster']}: {skip['message']}.")
 
 
-def check_probes(report: Json, subject: str, *, kubernetes: bool = True) -> None:
+def check_probes(report: ProbeReport, subject: str, *, kubernetes: bool = True) -> None:
     """Raise :class:`CheckFailedError` for a failed connection, a black hole or no attempt."""
     results = report["results"]
     if not results:

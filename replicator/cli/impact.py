@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import time
 from collections import Counter
+from collections.abc import Mapping
 from textwrap import wrap
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -14,6 +15,7 @@ from replicator.api.schema.impact import LOAD_BALANCER, LOAD_BALANCER_CAUSE, OUT
 from replicator.cli.all_agents import ask_each
 from replicator.cli.cluster_names import recognizing_zones
 from replicator.cli.impact_policies import check_moves, show_moves
+from replicator.cli.old_agents import is_too_old, why_unanswered
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -32,9 +34,16 @@ from replicator.console.policy_check import policies_json
 from replicator.console.suggestions import service_name, suggesting_services
 from replicator.diagnosis.family_findings import cannot_check, never_accepted
 from replicator.errors import InputError, ReplicatorError
-from replicator.formats import Json
 from replicator.formats.routing import FamilyState
 from replicator.units import listed, plural
+
+if TYPE_CHECKING:
+    from replicator.api.schema.impact import Impact, ImpactRow
+    from replicator.cli.results import ImpactItem, ImpactResult, Unmoved
+    from replicator.diagnosis.coverage import Unchecked
+
+    Predictions = Mapping[str, tuple[list[ImpactItem], bool] | ReplicatorError]
+    """Each cluster's result of :func:`impact_at`."""
 
 _EFFECTS = {
     "lost": "would have no endpoints",
@@ -57,33 +66,27 @@ _WIDTH = 80
 _POLL_SECONDS, _MOST_POLLS = 0.5, 20
 
 
-def why_unanswered(error: ReplicatorError) -> str:
-    """Explain why an agent did not respond to a query that version 1.0 lacks."""
-    return "its agent is too old; upgrade it" if is_too_old(error) else error.message
-
-
-def is_too_old(error: ReplicatorError) -> bool:
-    """Whether an agent rejected a query because it does not implement it."""
-    return error.code in {"not_abroad", "not_found"}
-
-
-def _corrected(row: Json) -> Json:
+def _corrected(row: ImpactRow) -> ImpactRow:
     """Correct an agent of 1.8.0, which calls a load balancer lost although its targets stay."""
     if (row["output"], row["effect"]) != (LOAD_BALANCER, "lost"):
         return row
-    return row | {"effect": "immovable", "after": row["before"], "cause": LOAD_BALANCER_CAUSE}
+    return {**row, "effect": "immovable", "after": row["before"], "cause": LOAD_BALANCER_CAUSE}
 
 
-def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[Json], bool]:
+def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[ImpactItem], bool]:
     """Return one cluster's affected services, and whether its failover would be automatic.
 
     An empty ``cluster`` is that of the agent.
     """
-    client, rows, after = connect(agent, cluster or None), list[Json](), ""
+    client, after = connect(agent, cluster or None), ""
+    rows: list[ImpactItem] = []
     for _ in range(_MOST_PAGES):
-        page = client.impact(what._asdict() | {"last": int(what.last), "after": after})
+        query = what._asdict() | {"last": int(what.last), "after": after}
+        page = cast("Impact", client.impact(query))
         try:
-            found = [{**_corrected(row), "clients_in": cluster} for row in page["items"]]
+            found: list[ImpactItem] = [
+                {**_corrected(row), "clients_in": cluster} for row in page["items"]
+            ]
             for row in found:
                 _order(row)
                 _cells(row)
@@ -111,12 +114,10 @@ def _let_writes_finish(agent: str, cluster: str, what: WhatIf) -> None:
         time.sleep(_POLL_SECONDS)
 
 
-def _predictions(
-    agent: str, what: WhatIf, *, decided: bool
-) -> dict[str, tuple[list[Json], bool] | ReplicatorError]:
+def _predictions(agent: str, what: WhatIf, *, decided: bool) -> Predictions:
     """Ask the agent itself, whose error is raised, and then the other clusters with clients."""
 
-    def ask(name: str) -> tuple[list[Json], bool]:
+    def ask(name: str) -> tuple[list[ImpactItem], bool]:
         if decided:
             _let_writes_finish(agent, name, what)
         return impact_at(agent, name, what)
@@ -128,14 +129,21 @@ def _predictions(
     return {**local, **ask_each(others, ask)}
 
 
-def predict(agent: str, what: WhatIf, *, decided: bool = False) -> Json:
+def predict(agent: str, what: WhatIf, *, decided: bool = False) -> ImpactResult:
     """Collect the impact on the clients of every cluster that responds.
 
     ``decided`` means that the clusters are already applying the change.
     """
     selection(what.service or None, what.cluster)
-    items, checked, manual, unchecked = list[Json](), list[str](), list[str](), list[Json]()
-    for name, answer in _predictions(agent, what, decided=decided).items():
+    return result_of(what, _predictions(agent, what, decided=decided))
+
+
+def result_of(what: WhatIf, predictions: Predictions) -> ImpactResult:
+    """Combine the clusters' predictions."""
+    items: list[ImpactItem] = []
+    unchecked: list[Unchecked] = []
+    checked, manual = list[str](), list[str]()
+    for name, answer in predictions.items():
         if isinstance(answer, ReplicatorError):
             unchecked.append({"cluster": name, "reason": why_unanswered(answer)})
             continue
@@ -167,22 +175,24 @@ def require_evacuation(agent: str, cluster: str) -> None:
         raise InputError("this agent is too old to accept an evacuation", cure=cure) from error
 
 
-def _cause(row: Json) -> str:
+def _cause(row: ImpactItem) -> str:
     return str(row.get("cause") or _CAUSES[row["effect"]])
 
 
-def _unmoved(items: list[Json]) -> list[Json]:
+def _unmoved(items: list[ImpactItem]) -> list[Unmoved]:
     """Return each service whose clients in one cluster would stay, with the cause."""
     stay = {
         (service_name(row), row["clients_in"], row["effect"], _cause(row))
         for row in items
         if row["effect"] in _CAUSES
     }
-    keys = "service", "clients_in", "effect", "cause"
-    return [dict(zip(keys, one, strict=True)) for one in sorted(stay)]
+    return [
+        {"service": service, "clients_in": place, "effect": effect, "cause": cause}
+        for service, place, effect, cause in sorted(stay)
+    ]
 
 
-def unmoved_notes(unmoved: list[Json], cluster: str) -> list[str]:
+def unmoved_notes(unmoved: list[Unmoved], cluster: str) -> list[str]:
     """Describe the clients that stay on ``cluster``, with one line for each cause and place."""
     groups: dict[tuple[str, str, str], list[str]] = {}
     for row in unmoved:
@@ -199,7 +209,7 @@ def unmoved_notes(unmoved: list[Json], cluster: str) -> list[str]:
     ]
 
 
-def lost_name_notes(rows: list[Json], cluster: str) -> list[str]:
+def lost_name_notes(rows: list[ImpactItem], cluster: str) -> list[str]:
     """Name the services of ``rows`` whose members in ``cluster`` lose their DNS names."""
     if not (services := sorted({service_name(row) for row in rows})):
         return []
@@ -208,16 +218,16 @@ def lost_name_notes(rows: list[Json], cluster: str) -> list[str]:
     return [f"{members} {effect}; remove them from their database first"]
 
 
-def losing_names(found: Json) -> list[Json]:
+def losing_names(found: ImpactResult) -> list[ImpactItem]:
     """Return the rows of a prediction whose members lose their DNS names."""
     return [row for row in found["items"] if row.get("members_lose_names")]
 
 
-def _order(row: Json) -> tuple[int, str, str]:
+def _order(row: ImpactItem) -> tuple[int, str, str]:
     return list(_EFFECTS).index(row["effect"]), service_name(row), row["clients_in"]
 
 
-def _cells(row: Json) -> list[str]:
+def _cells(row: ImpactItem) -> list[str]:
     routes = (",".join(row[when]) or "-" for when in ("before", "after"))
     about = service_name(row), row["clients_in"], str(row["output"]), row["effect"]
     return [*about, *routes, f"{row['ready']}/{row['min_ready']}"]
@@ -233,28 +243,28 @@ def report(ctx: typer.Context, agent: str, what: WhatIf, output: Format) -> None
         _print(found, output)
         show_moves(policies, complete=output is Format.WIDE)
     else:
-        show_document(found | policies_json(policies), output)
+        show_document({**found, **policies_json(policies)}, output)
     if found["lost"]:
         raise typer.Exit(1)
     if found["unchecked"] and not found["checked"]:
         raise typer.Exit(3)
 
 
-def _groups(items: list[Json]) -> list[list[Json]]:
+def _groups(items: list[ImpactItem]) -> list[list[ImpactItem]]:
     """Group the rows of services that change in the same way for the same clients, in order."""
-    by_service: dict[tuple[str, tuple[str, ...]], list[Json]] = {}
+    by_service: dict[tuple[str, tuple[str, ...]], list[ImpactItem]] = {}
     for row in items:
         service, _, *change, counts = _cells(row)
         change.append(counts if row["effect"] == "below_min_ready" else "")
         change.append(row.get("cause", ""))
         by_service.setdefault((service, tuple(change)), []).append(row)
-    groups: dict[object, list[Json]] = {}
+    groups: dict[object, list[ImpactItem]] = {}
     for (_, same), rows in by_service.items():
         groups.setdefault((same, *(row["clients_in"] for row in rows)), []).extend(rows)
     return list(groups.values())
 
 
-def _endpoints(rows: list[Json]) -> str:
+def _endpoints(rows: list[ImpactItem]) -> str:
     """Describe how many ready endpoints each service of a group would have."""
     fewest, most = (pick(int(row["ready"]) for row in rows) for pick in (min, max))
     text = ("" if fewest == most else f"{fewest} to ") + plural(most, "ready endpoint")
@@ -262,7 +272,7 @@ def _endpoints(rows: list[Json]) -> str:
     return f"{text}, min-ready {rows[0]['min_ready']}" if short else text
 
 
-def _print_group(rows: list[Json]) -> None:
+def _print_group(rows: list[ImpactItem]) -> None:
     first = rows[0]
     clients = ", ".join(dict.fromkeys(row["clients_in"] for row in rows))
     after = ", ".join(first["after"])
@@ -284,13 +294,13 @@ def _print_group(rows: list[Json]) -> None:
             say((" " * len(label) if number else label) + part)
 
 
-def _print_table(found: Json) -> None:
+def _print_table(found: ImpactResult) -> None:
     table(_TITLES, [_cells(row) for row in found["items"]])
     for note in unmoved_notes(found["unmoved"], found["cluster"]):
         say(note)
 
 
-def _probe_notes(items: list[Json]) -> list[str]:
+def _probe_notes(items: list[ImpactItem]) -> list[str]:
     """Name the services that would depend on a cluster in which they fail probes."""
     groups: dict[tuple[str, str], dict[str, None]] = {}
     for row in items:
@@ -305,7 +315,7 @@ def _probe_notes(items: list[Json]) -> list[str]:
     ]
 
 
-def _family_notes(items: list[Json]) -> list[str]:
+def _family_notes(items: list[ImpactItem]) -> list[str]:
     """Name the IP families in which clients would go where no probe has been accepted."""
     groups: dict[tuple[str, ...], dict[str, None]] = {}
     for row in items:
@@ -325,7 +335,7 @@ def _family_notes(items: list[Json]) -> list[str]:
     return list(dict.fromkeys(notes))
 
 
-def _print(found: Json, output: Format) -> None:
+def _print(found: ImpactResult, output: Format) -> None:
     items = found["items"]
     counts = Counter(effect for effect, _ in {(row["effect"], service_name(row)) for row in items})
     for effect, sentence in _EFFECTS.items():
@@ -343,7 +353,7 @@ def _print(found: Json, output: Format) -> None:
     _print_doubts(found)
 
 
-def _print_doubts(found: Json) -> None:
+def _print_doubts(found: ImpactResult) -> None:
     cluster = found["cluster"]
     for note in lost_name_notes(losing_names(found), cluster):
         say(f"Warning: {note}.")

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import typer
 
 from replicator.console.output import say
 from replicator.console.policy_check import check_policies, not_checked_elsewhere, show_policies
 from replicator.console.suggestions import service_name
 from replicator.diagnosis.policies.report import PolicyReport
-from replicator.formats import Json
+
+if TYPE_CHECKING:
+    from replicator.cli.results import ImpactItem
 
 _MOVING = ("moved", "below_min_ready")
 
 
-def check_moves(ctx: typer.Context, agent: str, rows: list[Json]) -> PolicyReport | None:
+def check_moves(ctx: typer.Context, agent: str, rows: list[ImpactItem]) -> PolicyReport | None:
     """Check the clusters to which the clients in the command's own cluster would move."""
     moves = {
         (row["clients_in"], service_name(row), cluster)

@@ -5,12 +5,17 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Literal, cast
 
 from replicator.api.client import AgentClient
-from replicator.cli.impact import is_too_old
+from replicator.cli.old_agents import is_too_old
 from replicator.diagnosis.finding import named
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
+
+if TYPE_CHECKING:
+    from replicator.api.schema.connections import OpenConnections, Uncounted
+    from replicator.cli.results import CountedConnections
 
 NO_NODE_AGENTS = "it has no node agents"
 NO_KUBERNETES = "directory mode closes no connections"
@@ -24,26 +29,30 @@ _POLL_SECONDS = 0.1
 def why_unable(client: AgentClient) -> str:
     """Return why a cluster cannot close connections, or an empty string. This starts no count."""
     try:
-        return _obstacle(client.connections({}))
+        return _obstacle(_query(client, {}))
     except ReplicatorError as error:
         if is_too_old(error):
             return TOO_OLD
         raise
 
 
-def _obstacle(found: Json) -> str:
+def _query(client: AgentClient, query: Json) -> CountedConnections:
+    return cast("CountedConnections", client.connections(query))
+
+
+def _obstacle(found: CountedConnections) -> str:
     if found["node_agents"]:
         return ""
     return NO_KUBERNETES if found.get("source_directory") else NO_NODE_AGENTS
 
 
-def count(client: AgentClient, cluster: str = "", service: str = "") -> Json:
+def count(client: AgentClient, cluster: str = "", service: str = "") -> CountedConnections:
     """Return a count that began after this call. A failure is listed under ``uncounted``."""
     query = {"service": service} | ({"cluster": cluster} if cluster else {})
     began = time.monotonic()
     while (waited := time.monotonic() - began) < _COUNT_SECONDS:
         try:
-            found = client.connections(query | {"within_ms": int(waited * 1000)})
+            found = _query(client, query | {"within_ms": int(waited * 1000)})
         except ReplicatorError as error:
             old = is_too_old(error)
             return _unknown(TOO_OLD if old else error.message, node_agents=False if old else None)
@@ -57,16 +66,16 @@ def count(client: AgentClient, cluster: str = "", service: str = "") -> Json:
     return _unknown(f"its agent gave no count within {_COUNT_SECONDS:.0f} s", node_agents=True)
 
 
-def _gap(reason: str) -> Json:
+def _gap(reason: str) -> Uncounted:
     return {"nodes": None, "services": None, "reason": reason}
 
 
-def _unknown(reason: str, *, node_agents: bool | None) -> Json:
+def _unknown(reason: str, *, node_agents: bool | None) -> CountedConnections:
     gap = _gap(reason)
     return {"node_agents": node_agents, "age_seconds": None, "items": [], "uncounted": [gap]}
 
 
-def gaps(found: Json, cluster: str) -> Iterator[str]:
+def gaps(found: CountedConnections, cluster: str) -> Iterator[str]:
     """Name the parts of a cluster that a count leaves out."""
     for one in found["uncounted"]:
         where = f"in {cluster}"
@@ -82,7 +91,7 @@ def gaps(found: Json, cluster: str) -> Iterator[str]:
         )
 
 
-def totals(rows: Sequence[Json], key: str) -> str:
+def totals(rows: Sequence[OpenConnections], key: Literal["service", "cluster"]) -> str:
     """List the connections by the rows' ``key``, largest first, with why they stay."""
     sums = Counter[tuple[str, str | None]]()
     for row in rows:

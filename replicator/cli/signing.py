@@ -6,7 +6,7 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from replicator.api.client import AgentClient
 from replicator.cli.cluster_names import recognizing_zones
@@ -43,6 +43,9 @@ from replicator.protocol.signatures import (
 from replicator.transport.pem import load_certificates, load_key
 from replicator.units import parse_duration
 
+if TYPE_CHECKING:
+    from replicator.cli.results import DecisionResult
+
 
 class Options(NamedTuple):
     """The options that all decision commands share."""
@@ -57,7 +60,7 @@ class Options(NamedTuple):
 class DecisionOutcome(NamedTuple):
     """The outcome of submitting a decision."""
 
-    response: Json
+    response: DecisionResult
     """The agent's response, which describes the decision now in effect."""
     before: list[Json]
     """The decisions that previously applied to the same cluster."""
@@ -185,7 +188,7 @@ def submit(
             _extend(client, wanted, operator, EVACUATE, EVACUATED)
         signed = described(wanted.signed(operator.signer))
         # `admit` has checked the name, or the operator has confirmed it.
-        response = client.decide(signed, confirmed=setting == ADMITTED)
+        response = cast("DecisionResult", client.decide(signed, confirmed=setting == ADMITTED))
     if until and not (response["holds"] or wanted.only_undoes):  # Agents up to 1.9 accept it.
         raise CheckFailedError(
             "the decision has already ended by the agent's clock, so the default setting applies",

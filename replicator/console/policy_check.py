@@ -20,7 +20,7 @@ from replicator.console.output import connect, say
 from replicator.console.suggestions import service_name
 from replicator.console.tables import tag_cluster
 from replicator.diagnosis.policies.other_kinds import other_kinds
-from replicator.diagnosis.policies.report import PolicyReport
+from replicator.diagnosis.policies.report import PolicyKeys, PolicyReport
 from replicator.errors import ReplicatorError, UnreachableError
 from replicator.formats import Json
 from replicator.units import listed
@@ -160,7 +160,7 @@ def _items(text: str) -> Generator[Json, None, Json]:
     return page
 
 
-def policies_json(report: PolicyReport | None) -> Json:
+def policies_json(report: PolicyReport | None) -> PolicyKeys:
     """Return the keys to add to a command's document."""
     return {"network_policies": report.to_json()} if report else {}
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from difflib import get_close_matches
+from typing import Any
 
 from replicator.api.client import AgentClient
 from replicator.api.views import Selection
@@ -14,7 +15,7 @@ from replicator.formats import Json
 _LIST = "see replicator services"
 
 
-def service_name(row: Json) -> str:
+def service_name(row: Mapping[str, Any]) -> str:
     """Return ``NAMESPACE/SERVICE`` of a row."""
     return f"{row['namespace']}/{row['service']}"
 
@@ -51,7 +52,7 @@ def _unknown_service(rows: list[Json], namespace: str, name: str | None) -> Iter
 
 
 def no_endpoint(
-    client: AgentClient, subject: str, service: str, explanation: Json | None = None
+    client: AgentClient, subject: str, service: str, explanation: Mapping[str, Any] | None = None
 ) -> CheckFailedError:
     """Build the error for a subject without endpoints. Only an unknown service gets a suggestion.
 

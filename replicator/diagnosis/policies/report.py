@@ -6,6 +6,8 @@ import json
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
+from typing_extensions import TypedDict
+
 from clusters.fairness import in_turns, names_in_turns, namespace_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
 from replicator.formats import Json
@@ -132,6 +134,27 @@ def _row_json(row: BlockingPolicy | ClosedService) -> Json:
     return {name: list(value) if isinstance(value, tuple) else value for name, value in fields}
 
 
+class PolicyCheck(TypedDict):
+    """The value of ``network_policies`` in a command's document.
+
+    The rows have the fields of :class:`BlockingPolicy` and :class:`ClosedService`.
+    """
+
+    cluster: str
+    checked: bool
+    reason: str | None
+    unread_kinds: list[str] | None
+    other_clusters: list[str]
+    blocking: list[Json]
+    closed: list[Json]
+
+
+class PolicyKeys(TypedDict, total=False):
+    """The part of a command's document that is absent outside Kubernetes."""
+
+    network_policies: PolicyCheck
+
+
 class PolicyReport(NamedTuple):
     """The policies of one cluster that block a failover, the most harmful first."""
 
@@ -177,7 +200,7 @@ class PolicyReport(NamedTuple):
             cure = "add -o wide or -o json for their rules"
             yield Finding("network_policy_blocks", message, cure, key="more policies")
 
-    def to_json(self) -> Json:
+    def to_json(self) -> PolicyCheck:
         """Return the value of ``network_policies`` in a command's document."""
         return {
             "cluster": self.cluster,

@@ -1,0 +1,129 @@
+"""The JSON that ``drain``, ``impact``, ``explain`` and ``doctor`` print.
+
+These commands add keys to the agents' responses, and scripts rely on them. The types describe this
+release: an older agent omits keys, so read those that it may lack with ``get``. Commands import
+this module only for type checking, which keeps their start-up short.
+"""
+
+from __future__ import annotations
+
+from typing import NotRequired
+
+from typing_extensions import TypedDict
+
+from replicator.api.schema.connections import OpenConnections, Uncounted
+from replicator.api.schema.decisions import TakenDecision
+from replicator.api.schema.explain import Explanation
+from replicator.api.schema.explain_probe import ProbeReport
+from replicator.api.schema.impact import ImpactRow
+from replicator.diagnosis.coverage import Coverage, Unchecked
+from replicator.diagnosis.policies.report import PolicyKeys
+from replicator.formats import Json
+from replicator.formats.errors import ErrorText
+from replicator.formats.routing import ServiceSample
+
+
+class CountedConnections(TypedDict):
+    """A cluster's response to ``/v1/connections``, or in ``uncounted`` why there is no count.
+
+    ``node_agents`` is null if the cluster's agent did not answer.
+    """
+
+    node_agents: bool | None
+    age_seconds: float | None
+    items: list[OpenConnections]
+    uncounted: list[Uncounted]
+    source_directory: NotRequired[bool]
+    counts_direct: NotRequired[bool]
+    excluded_nodes: NotRequired[ServiceSample]
+
+
+class ImpactItem(ImpactRow):
+    """The effect on a service's clients in one cluster."""
+
+    clients_in: str
+
+
+class Unmoved(TypedDict):
+    """A service whose clients in one cluster stay where they are."""
+
+    service: str
+    clients_in: str
+    effect: str
+    cause: str
+
+
+class ImpactResult(Coverage, PolicyKeys):
+    """The output of ``impact`` and ``drain --dry-run``.
+
+    ``no_automatic_failover`` are the clusters whose probes would not detect the outage.
+    """
+
+    cluster: str
+    scenario: str
+    items: list[ImpactItem]
+    lost: list[str]
+    unmoved: list[Unmoved]
+    checked: list[str]
+    no_automatic_failover: list[str]
+
+
+class WaitKeys(TypedDict, total=False):
+    """The keys that ``drain --wait`` adds.
+
+    The ``confirmed`` clusters have written the drain. ``timed_out`` means that some of the
+    ``unconfirmed`` ones were still awaited. ``reached_nobody`` means that there are clusters
+    besides the queried and the drained one, and that none of them has received the drain.
+    """
+
+    confirmed: list[str]
+    unconfirmed: list[Unchecked]
+    timed_out: bool
+    reached_nobody: bool
+    connections: dict[str, CountedConnections]
+
+
+class DecisionResult(TakenDecision, WaitKeys, total=False):
+    """The output of a decision. ``drain`` and ``weight`` add which clients move.
+
+    An evacuation also lists the services whose local clients stay, in ``immovable``.
+    """
+
+    unmoved: list[Unmoved]
+    unchecked: list[Unchecked]
+    checked: list[str]
+    immovable: list[str]
+
+
+class FailedOptIn(ErrorText):
+    """A ServiceExport or annotation in ``cluster`` that has no effect."""
+
+    cluster: str
+
+
+class ExplainResult(Explanation, PolicyKeys, total=False):
+    """The output of ``explain``. Its ``failed_opt_ins`` are :class:`FailedOptIn` rows.
+
+    ``complete`` and ``unchecked`` are absent if the agent is too old to trace a service.
+    """
+
+    complete: bool
+    unchecked: list[Unchecked]
+    connections: CountedConnections
+    probe: ProbeReport
+
+
+class DoctorItem(ErrorText):
+    """A finding or notice. ``cluster`` is the first of the clusters that report it."""
+
+    cluster: str
+    seen_in: list[str]
+    exit_status: int
+
+
+class DoctorResult(Coverage, PolicyKeys):
+    """The output of ``doctor``. A cause has the fields of :class:`~.diagnosis.entries.Entry`."""
+
+    causes: list[Json]
+    items: list[DoctorItem]
+    notices: list[DoctorItem]
