@@ -13,6 +13,7 @@ import time
 from pathlib import Path
 
 from tests.compat.agents import CLUSTERS, FIXTURES, ROOT, Agents, eventually, key_paths
+from tests.compat.command_json import FILE, command_json
 
 DECISIONS = (
     "drain east",
@@ -68,6 +69,25 @@ def run_scenario(agents):
     return surface | set(agents.surface("west"))
 
 
+def record_command_json(tree, directory):
+    agents = Agents(directory, tree)
+
+    def cli(line):
+        try:
+            return agents.output("-m", "replicator", *line.split())
+        except subprocess.CalledProcessError as error:  # A command that finds a fault exits with 1.
+            return error.output
+
+    try:
+        return command_json(agents, cli)
+    finally:
+        agents.stop()
+
+
+def write_lines(file, lines):
+    file.write_text("".join(f"{line}\n" for line in sorted(lines)))
+
+
 def record(commit, directory):
     agents = Agents(directory, extract(commit, directory / "tree"))
     try:
@@ -82,7 +102,9 @@ def record(commit, directory):
         shutil.copy(directory / name, target)
     if (agents.tree / "replicator/probing/saved_state.py").exists():  # since 1.5
         agents.output(Path(__file__).with_name("full_checkpoint.py"), target / "checkpoint.json.gz")
-    (target / "surface.txt").write_text("".join(f"{line}\n" for line in sorted(surface)))
+    write_lines(target / "surface.txt", surface)
+    if "command replicator admit --yes" in surface:  # since 1.11
+        write_lines(target / FILE, record_command_json(agents.tree, directory / "commands"))
 
 
 if __name__ == "__main__":

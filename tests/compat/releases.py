@@ -13,6 +13,7 @@ COMMITS = {
     "1.8": "009b695b",
     "1.9": "1c0d453c",
     "1.10": "d968945b",
+    "1.11": "5d123d34",
 }
 """The commit of each version, oldest first."""
 RELEASES = tuple(COMMITS.values())

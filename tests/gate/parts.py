@@ -21,6 +21,7 @@ IN_RELEASE_CHECK = {
 EXTENDED = (
     "bench/*",
     "clusters/slices/test_plan_cache.py",
+    "compat/test_command_json.py",
     "compat/test_upgrade.py",
     "containment/*",
     "crdt/testing/test_crashes.py",

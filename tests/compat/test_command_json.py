@@ -1,0 +1,24 @@
+"""The JSON of the commands that scripts read keeps the keys and types of earlier releases."""
+
+from replicator.cli.main import main
+from tests.compat.agents import FIXTURES, Agents
+from tests.compat.command_json import FILE, command_json
+from tests.compat.releases import COMMITS, since
+
+
+def test_commands_keep_every_recorded_key_and_its_type(tmp_path, capsys, monkeypatch):
+    def cli(line):
+        capsys.readouterr()
+        main(line.split())
+        return capsys.readouterr().out
+
+    monkeypatch.chdir(tmp_path)
+    agents = Agents(tmp_path)
+    try:
+        found = command_json(agents, cli)
+    finally:
+        agents.stop()
+    for version in since("1.11"):
+        promised = (FIXTURES / COMMITS[version] / FILE).read_text().splitlines()
+        missing = [line for line in promised if line not in found]
+        assert not missing, "\n".join([f"Release {version} had:", *missing])
