@@ -1,6 +1,7 @@
 """What `drain --wait` and the guide for removing a cluster do when clusters do not answer."""
 
 import asyncio
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -96,6 +97,7 @@ async def test_a_drain_that_misses_clients_exits_0_but_is_not_called_complete(
     assert (done.status, heading in done.out) == (0, True)
 
 
+@pytest.mark.skipif(not shutil.which("jq"), reason="the guide needs jq")
 @pytest.mark.parametrize(
     ("impact", "drain", "proceeds"),
     [
