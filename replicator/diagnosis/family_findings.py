@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from clusters.policy import PROBE
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
 from replicator.formats.routing import FamilyState, UnverifiedFamily
 
@@ -38,7 +37,7 @@ def of_family(cluster: str, row: UnverifiedFamily) -> Finding:
     message += f", so {consequence(family, in_use=row['in_use'])}"
     cure = f"check the {family} routes, firewalls and network policies on the way, and that the "
     cure += f"pods listen on {family}; if a policy blocks only the agent, allow the agent, or "
-    cure += f'annotate the Service with {PROBE}: "false"'
+    cure += 'annotate the Service with replicator.dev/probe: "false"'
     harm = Harm.AT_RISK if row["in_use"] else Harm.NONE
     facts = Facts(cluster, harm=harm, services=services, family=family)
     return Symptom("family_unverified", message, cure, reason=state, key=message, facts=facts)
