@@ -76,8 +76,8 @@ class DualStackClusterset(World):
     def set_families(self, cluster, service, *families):
         """Create a cluster's Service again with these IP families, which it keeps from then on."""
         place = self.clusters[cluster]
-        spec_of, own = place._spec, {"ipFamilies": list(families)}
-        place._spec = lambda name: spec_of(name) | (own if name == service else {})
+        spec_of, own = place.spec, {"ipFamilies": list(families)}
+        place.spec = lambda name: spec_of(name) | (own if name == service else {})
         place.store.remove("Service", NAMESPACE, service)
         place.declare(service)
 
