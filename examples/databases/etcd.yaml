@@ -66,6 +66,7 @@ spec:
               north=https://etcd-0.north.etcd.db.svc.clusterset.local:2380"
             - --initial-advertise-peer-urls=https://etcd-0.__CLUSTER__.etcd.db.svc.clusterset.local:2380
             - --advertise-client-urls=https://etcd-0.__CLUSTER__.etcd.db.svc.clusterset.local:2379
+            # For etcd, 0.0.0.0 includes IPv6.
             - --listen-peer-urls=https://0.0.0.0:2380
             - --listen-client-urls=https://0.0.0.0:2379
             - --listen-metrics-urls=http://0.0.0.0:2381

@@ -45,7 +45,7 @@ data:
     name: __CLUSTER__
     etcd: {proxy: "http://127.0.0.1:2379"}
     restapi:
-      listen: 0.0.0.0:8008
+      listen: "*:8008"  # every IP family that the kernel has
       connect_address: postgres-0.__CLUSTER__.postgres.pg.svc.clusterset.local:8008
     bootstrap:
       initdb: [data-checksums, {encoding: UTF8}]
@@ -55,7 +55,7 @@ data:
         retry_timeout: 5
         postgresql: {use_pg_rewind: true}
     postgresql:
-      listen: 0.0.0.0:5432
+      listen: "*:5432"
       connect_address: postgres-0.__CLUSTER__.postgres.pg.svc.clusterset.local:5432
       bin_dir: /usr/lib/postgresql/15/bin
       data_dir: /data/postgres
@@ -130,6 +130,7 @@ spec:
               west=http://postgres-0.west.postgres.pg.svc.clusterset.local:2380,\
               north=http://postgres-0.north.postgres.pg.svc.clusterset.local:2380"
             - --initial-advertise-peer-urls=http://postgres-0.__CLUSTER__.postgres.pg.svc.clusterset.local:2380
+            # For etcd, 0.0.0.0 includes IPv6.
             - --listen-peer-urls=http://0.0.0.0:2380
             - --listen-client-urls=http://127.0.0.1:2379
             - --advertise-client-urls=http://127.0.0.1:2379

@@ -6,6 +6,7 @@ As process 1 of a container, the server ignores SIGTERM and serves throughout it
 """
 
 import signal
+import socket
 import sys
 from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
@@ -22,8 +23,9 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class Server(ThreadingTCPServer):
-    """Can reopen its port immediately."""
+    """Listens on both IP families if the kernel has IPv6, and can reopen its port immediately."""
 
+    address_family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
     allow_reuse_address = True
     daemon_threads = True
 
