@@ -47,11 +47,9 @@ class Setup:
 _THREE = Topology(3, two_nodes=(1, 3), iptables=(2,))
 _SHARED = replace(_THREE, shared_cidr=True, bridged=(1,), dual=True)
 SETUPS = {
-    name: Setup(topology, init_options, (xds.HELM_OPTION,))
-    for name, topology, init_options in (
-        ("routed", replace(_THREE, bridged=(2,)), ()),
-        ("shared-cidr-dual", _SHARED, ("--advertise=nodes",)),
-    )
+    "routed": Setup(replace(_THREE, bridged=(2,)), (), (xds.HELM_OPTION,)),
+    "shared-cidr-dual": Setup(_SHARED, ("--advertise=nodes",), (xds.HELM_OPTION,)),
+    "ipv6-only": Setup(Topology(2, iptables=(2,), ipv6_only=True)),
 }
 
 
@@ -154,7 +152,10 @@ def installed_commit(cluster: Cluster) -> str:
 
 
 def _init(clusters: Sequence[Cluster], mesh: Path, options: Sequence[str], source: Path) -> None:
-    at = [f"--cluster={one.name}={one.addresses.node}:{PORT}" for one in clusters]
+    at = [
+        f"--cluster={one.name}={one.addresses.with_port(one.addresses.node, PORT)}"
+        for one in clusters
+    ]
     run([*_CLI, "init", str(mesh), "--clusterset=prod", *at, *options], source)
 
 

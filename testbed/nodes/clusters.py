@@ -110,7 +110,7 @@ def _dns(node: Node) -> list[tuple[str, Object]]:
                 "endpointslice.kubernetes.io/managed-by": "conformance",
             },
         },
-        "addressType": "IPv4",
+        "addressType": "IPv6" if one.six else "IPv4",
         "ports": ports,
         "endpoints": [{"addresses": [one.node], "conditions": {"ready": True}}],
     }

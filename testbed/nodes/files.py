@@ -36,7 +36,7 @@ class Node:
     """One node and its files, all in ``folder``."""
 
     addresses: list[Addresses]
-    """One for each family, IPv4 first."""
+    """One for each family, the primary one first."""
     folder: Path
     programs: NodePrograms
     images: Sequence[Path]
@@ -52,7 +52,8 @@ class Node:
     @property
     def server(self) -> str:
         """The API server's URL."""
-        return f"https://{self.addresses[0].control_plane}:6443"
+        primary = self.addresses[0]
+        return f"https://{primary.with_port(primary.control_plane, 6443)}"
 
     @property
     def kubeconfig(self) -> Path:

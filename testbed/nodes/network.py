@@ -37,7 +37,7 @@ def joined(topology: Topology) -> Iterator[None]:
             raise BuildError("other test clusters are running; stop them first") from None
         _remove()
         try:
-            _hub(topology.families(Addresses(1)), dual=topology.dual)
+            _hub(topology.families(topology.nodes()[0]))
             for node in topology.nodes():
                 _node(node, topology)
             yield
@@ -45,7 +45,7 @@ def joined(topology: Topology) -> Iterator[None]:
             _remove()
 
 
-def _hub(addresses: list[Addresses], *, dual: bool) -> None:
+def _hub(addresses: list[Addresses]) -> None:
     ip("netns", "add", HUB)
     ip("-n", HUB, "link", "set", "lo", "up")
     ip("-n", HUB, "link", "add", "br0", "type", "bridge")
@@ -57,7 +57,7 @@ def _hub(addresses: list[Addresses], *, dual: bool) -> None:
         _address(one.machine, one, HOST_LINK)
         ip("-n", HUB, "-6" if one.six else "-4", "route", "add", "unreachable", "default")
     ip("link", "set", HOST_LINK, "up")
-    _forward(HUB, dual=dual)
+    _forward(HUB, addresses)
 
 
 def _node(node: Addresses, topology: Topology) -> None:
@@ -70,7 +70,7 @@ def _node(node: Addresses, topology: Topology) -> None:
     for one in own:
         _address(one.node, one, "eth0", name)
     ip("-n", name, "link", "set", "eth0", "up")
-    _forward(name, dual=topology.dual)
+    _forward(name, own)
     if node.index in topology.bridged:
         _filter_bridges(name)
     for one in own:
@@ -99,9 +99,9 @@ def _address(address: str, family: Addresses, device: str, name: str | None = No
     ip(*where, "addr", "add", whole, "dev", device, *(["nodad"] if family.six else []))
 
 
-def _forward(name: str, *, dual: bool) -> None:
+def _forward(name: str, families: list[Addresses]) -> None:
     settings = ["net.ipv4.ip_forward=1", "net.ipv4.conf.all.rp_filter=0"]
-    settings += ["net.ipv6.conf.all.forwarding=1"] if dual else []
+    settings += ["net.ipv6.conf.all.forwarding=1"] if any(one.six for one in families) else []
     ip("netns", "exec", name, "sysctl", "-qw", *settings)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from ipaddress import IPv6Address
 
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 """Each worker of pytest has its own names and addresses, so that it can run a set of clusters."""
@@ -26,7 +27,8 @@ class Addresses:
 
     def _at(self, part: int, host: int) -> str:
         if self.six:
-            return f"fd00:10:{NETWORK}:{part:x}::{host:x}"
+            # The API server accepts only the canonical form in an EndpointSlice.
+            return str(IPv6Address(f"fd00:10:{NETWORK}:{part:x}::{host:x}"))
         return f"10.{NETWORK}.{part}.{host}"
 
     @property
@@ -62,6 +64,10 @@ class Addresses:
     def control_plane(self) -> str:
         """The address of the cluster's API server and DNS server."""
         return replace(self, position=0).node
+
+    def with_port(self, address: str, port: int) -> str:
+        """Return an address of this family and a port, as in a URL."""
+        return f"[{address}]:{port}" if self.six else f"{address}:{port}"
 
     @property
     def length(self) -> int:
@@ -118,24 +124,28 @@ class Topology:
     """All clusters use the same CIDRs and masquerade, as kind and k3s do by default."""
     bridged: Sequence[int] = ()
     """The clusters whose pods share a bridge on each node, instead of having a route each."""
+    ipv6_only: bool = False
+    """Nodes, pods and Services have no IPv4 address, apart from loopback."""
 
     def __post_init__(self) -> None:
         """Reject clusters that cannot exist."""
         if not 1 <= self.count <= MOST_CLUSTERS:
             raise ValueError(f"a topology has 1 to {MOST_CLUSTERS} clusters, not {self.count}")
+        if self.dual and self.ipv6_only:
+            raise ValueError("a topology is either dual-stack or IPv6-only")
         named = {*self.two_nodes, *self.iptables, *self.bridged}
         if unknown := named - {*range(1, self.count + 1)}:
             raise ValueError(f"the clusters are 1 to {self.count}, not {sorted(unknown)}")
 
     def nodes(self, index: int | None = None) -> list[Addresses]:
-        """Return the IPv4 addresses of all nodes, or of those of one cluster."""
+        """Return the primary addresses of all nodes, or of those of one cluster."""
         return [
-            Addresses(cluster, position, shared_cidr=self.shared_cidr)
+            Addresses(cluster, position, six=self.ipv6_only, shared_cidr=self.shared_cidr)
             for cluster in range(1, self.count + 1)
             if index in (None, cluster)
             for position in range(2 if cluster in self.two_nodes else 1)
         ]
 
     def families(self, node: Addresses) -> list[Addresses]:
-        """Return a node's addresses in each IP family, IPv4 first."""
+        """Return a node's addresses in each IP family, the primary one first."""
         return [node, *([replace(node, six=True)] if self.dual else [])]

@@ -49,7 +49,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Iterator[None]:
 async def regions(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> AsyncIterator[Installed]:
-    """Three clusters with ready agents. An indirect parameter names another of ``SETUPS``."""
+    """Clusters with ready agents. An indirect parameter names another of ``SETUPS``."""
     setup = SETUPS[getattr(request, "param", "routed")]
     try:
         async with kept_or_installed(tmp_path_factory.mktemp("install"), setup) as made:

@@ -15,6 +15,13 @@ def shell_blocks(text):
     return re.findall(r"^```sh\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
 
 
+def commands(page, *skipped):
+    """Return the shell blocks of a getting-started guide, except under the ``skipped`` headings."""
+    text = (ROOT / "docs/getting-started" / page).read_text(encoding="utf-8")
+    sections = [one for one in text.split("\n## ") if not one.startswith(skipped)]
+    return shell_blocks("\n".join(sections))
+
+
 def run_blocks(blocks, directory, kubeconfig, **variables):
     """Run the blocks in one shell, require success and return the output."""
     for name in ("deploy", "examples"):

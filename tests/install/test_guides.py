@@ -3,9 +3,9 @@
 import pytest
 
 from testbed.install import outages, workload
-from testbed.install.clusters import NAMESPACE, RESTRICTED, ROOT, in_parallel
+from testbed.install.clusters import NAMESPACE, RESTRICTED, in_parallel
 
-from .guides import run_blocks, shell_blocks
+from .guides import commands, run_blocks
 from .releases import CRDS, uninstall
 
 pytestmark = [
@@ -14,13 +14,6 @@ pytestmark = [
     pytest.mark.timeout(1200, func_only=True),
     pytest.mark.parametrize("regions", ["shared-cidr-dual"], indirect=True),
 ]
-
-
-def commands(page, *skipped):
-    """Return a guide's shell blocks, except those under headings that start with ``skipped``."""
-    text = (ROOT / "docs/getting-started" / page).read_text(encoding="utf-8")
-    sections = [one for one in text.split("\n## ") if not one.startswith(skipped)]
-    return shell_blocks("\n".join(sections))
 
 
 @pytest.fixture
