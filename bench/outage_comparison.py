@@ -8,13 +8,13 @@ from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from typing import Any
 
-from testbed.install import additions, node_agents, outages, sidecar, workload
+from testbed.install import additions, node_agents, outages, sidecar, workload, xds
 from testbed.install.additions import BALANCED
 from testbed.install.clusters import Cluster
 from testbed.install.scenarios import restore_all_zones
 from testbed.install.traffic import requesting
 
-from .outage_comparison_report import COMPARISON, KUBE_PROXY, WITH_NODE_AGENTS, summarize
+from .outage_comparison_report import COMPARISON, EXAMPLE, KUBE_PROXY, WITH_NODE_AGENTS, summarize
 from .results import Results
 
 _SECONDS = 45
@@ -33,6 +33,8 @@ def _observe(
             pods = [ip for one in remotes for ip in workload.pod_status(one, BALANCED, "podIP")]
             stack.enter_context(sidecar.proxy(east, pods))
             targets |= {name: one.address for name, one in sidecar.CONFIGURATIONS.items()}
+            stack.enter_context(xds.http_proxy(east, BALANCED, sidecar.WORKERS))
+            targets[EXAMPLE] = xds.ADDRESS
         traffic = stack.enter_context(requesting(east, targets))
         nodes = {node.name for one in remotes for node in one.nodes}
         traffic.settles(dict.fromkeys(targets, nodes))

@@ -14,11 +14,13 @@ COMPARISON = "comparison"
 WITH_NODE_AGENTS = "comparison-node-agents"
 """The name under which that scenario stores its runs with node agents."""
 KUBE_PROXY = "kube-proxy"
+EXAMPLE = "example"
 SLOW_SECONDS = 0.45
 """Just below the shortest timeout of any path, so that each request that waited for one counts."""
 _ROWS = {
     "Replicator": (COMPARISON, KUBE_PROXY),
     "Replicator with node agents": (WITH_NODE_AGENTS, KUBE_PROXY),
+    "Replicator with the example's Envoy": (COMPARISON, EXAMPLE),
     "Envoy with Istio's defaults": (COMPARISON, "defaults"),
     "Envoy with ejection": (COMPARISON, "ejection"),
     "Envoy with ejection and fast retries": (COMPARISON, "tuned"),
@@ -56,7 +58,7 @@ def _spread(values: Sequence[float]) -> str:
 def cells(runs: Runs) -> Iterator[Cell]:
     """Give the range of each figure over the runs, in a table for each fault."""
     for row, (name, path) in _ROWS.items():
-        if name not in runs:
+        if name not in runs or path not in runs[name][0]["dark"]:
             continue
         for fault in ("dark", "503"):
             for key, column in _COLUMNS.items():

@@ -1,4 +1,5 @@
-# Envoy receives all clusters and endpoints from the agent. Listeners and routes stay in this file.
+# Envoy receives a cluster for each Service port from the agent. Listeners and routes stay in this
+# file, as does the cluster `cart`, which also avoids pods that answer 502, 503 or 504.
 node: {id: edge-1, cluster: edge}
 dynamic_resources:
   ads_config:
@@ -25,16 +26,37 @@ static_resources:
               typed_config:
                 "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
                 stat_prefix: cart
+                stream_idle_timeout: 60s  # An HTTP request ends once it has been silent this long.
                 route_config:
                   validate_clusters: false
                   virtual_hosts:
                     - name: cart
                       domains: ["*"]
                       routes:
+                        # Envoy's default timeout would end every stream and download after 15 s.
                         - match: {prefix: /, grpc: {}}
-                          route: {cluster: "cart.shop:grpc"}
+                          route: {cluster: "cart.shop:grpc", timeout: 0s, idle_timeout: 0s}
+                        - match:
+                            prefix: /
+                            headers:  # Only these methods are safe to repeat.
+                              - {name: ":method", string_match: {safe_regex: {regex: GET|HEAD}}}
+                          route:
+                            cluster: cart
+                            timeout: 0s
+                            retry_policy:
+                              retry_on: gateway-error
+                              num_retries: 3
+                              host_selection_retry_max_attempts: 3
+                              retry_host_predicate:
+                                - name: previous_hosts
+                                  typed_config:
+                                    "@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
                         - match: {prefix: /}
-                          route: {cluster: "cart.shop:http"}
+                          route:
+                            cluster: cart
+                            timeout: 0s
+                            # The request has not been sent if the connection fails.
+                            retry_policy: {retry_on: connect-failure, num_retries: 3}
                 http_filters:
                   - name: router
                     typed_config:
@@ -57,3 +79,26 @@ static_resources:
             http2_protocol_options:
               # Only these pings reveal a leader that was lost with its node.
               connection_keepalive: {interval: 2s, timeout: 3s}
+    - name: cart
+      type: EDS
+      eds_cluster_config:
+        service_name: "cart.shop:http"
+        eds_config: {ads: {}, resource_api_version: V3, initial_fetch_timeout: 0s}
+      connect_timeout: 1s
+      lb_policy: LEAST_REQUEST
+      ignore_health_on_host_removal: true
+      circuit_breakers:
+        thresholds:
+          - max_connections: 1000000  # These three limits are 1,024 by default.
+            max_pending_requests: 1000000
+            max_requests: 1000000
+            retry_budget: {min_retry_concurrency: 20}  # Above that, a fifth of the open requests.
+      outlier_detection:
+        consecutive_gateway_failure: 5  # One request with its retries cannot eject a pod.
+        enforcing_consecutive_gateway_failure: 100
+        enforcing_consecutive_5xx: 0  # A 500 is usually the fault of one page, not of the pod.
+        enforcing_success_rate: 0
+        max_ejection_percent: 100
+      common_lb_config:
+        update_merge_window: 0s  # An ejection would otherwise take up to a second to apply.
+        healthy_panic_threshold: {value: 20}  # If nearly all pods are ejected, Envoy uses all.

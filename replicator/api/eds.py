@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from clusters.model import Endpoint
+from clusters.model import Endpoint, Fallback
 from replicator.formats import Json
 from replicator.formats.items import parse_endpoint
 from replicator.routing.model import Route, State
@@ -33,6 +33,17 @@ def weighted_hosts(route: Route) -> list[Host]:
         if part.state is State.ACTIVE
         for endpoint in part.endpoints
         if endpoint.ready
+    ]
+
+
+def fallback_hosts(route: Route) -> list[Host]:
+    """Return the hosts that a streaming xDS client uses by itself if the others fail."""
+    return [
+        Host(name, published, priority=1, weight=part.weight)
+        for name, part in route.clusters.items()
+        if part.fallback
+        for routed, published in zip(part.endpoints, part.published, strict=True)
+        if isinstance(routed, Fallback)
     ]
 
 

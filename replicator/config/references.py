@@ -31,10 +31,10 @@ def unmatched_settings(config: Config, seen: Collection[str] = ()) -> Iterator[P
 
     A setting that does not apply to the target mode gets a warning too.
     """
-    if config.target.fallback and config.target.form != "mcs":
+    if config.target.fallback and config.target.form != "mcs" and config.xds.listen is None:
         yield Problem(
             "unmatched_setting",
-            "target.fallback has no effect: this agent writes no global Services",
+            "target.fallback has no effect: this agent writes no global Services and serves no xDS",
             "set target.mode to mcs, or remove target.fallback",
         )
     if config.target.node_agents and config.source.kind != "kubernetes":

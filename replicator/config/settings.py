@@ -199,7 +199,8 @@ class Target(Section):
     fallback: Annotated[bool | Literal["auto"] | None, WrapValidator(_one_error)] = None
     """Write the standby endpoints of global Services so that kube-proxy fails over to them by
     itself, even while no agent runs. `auto`, which `replicator init` sets, does so unless the
-    cluster has Cilium; `plan` assumes that it has none. Off while unset."""
+    cluster has Cilium; `plan` assumes that it has none. `true` and `auto` also serve them to xDS
+    clients at priority 1, in every mode and under Cilium. Off while unset."""
     node_agents: Name | None = None
     """The ConfigMap in `lease.namespace` through which node agents learn which connections to
     close, in mode `mcs`. The chart sets it if `nodeAgent.enabled` is true."""

@@ -125,14 +125,20 @@ class RouteInputs:
             true_weights=output is Output.XDS,
             mixes_families=output in {Output.XDS, Output.DISCOVERY},
             ready_only=output in {Output.XDS, Output.DISCOVERY},
-            fallback=self._inventory.fallback
-            and policy.fallback
-            and allows_fallback(view.local, output),
+            fallback=policy.fallback and self._offers_fallback(view, output),
             unusable=self._unusable(view, output, endpoints, policy),
             members=members,
             headless=output is Output.GLOBAL and service is not None and service.headless,
         )
         return inputs, [*warnings, *unused_pod_warnings(view, output, inputs)]
+
+    def _offers_fallback(self, view: ServiceView, output: Output) -> bool:
+        """Whether the settings give an output's clients endpoints to fail over to by themselves."""
+        if (
+            output is Output.XDS
+        ):  # These clients bypass the Service proxy, so Cilium is no obstacle.
+            return bool(self._inventory.settings.fallback)
+        return self._inventory.fallback and allows_fallback(view.local, output)
 
     def _decided(
         self, view: ServiceView, output: Output, policy: ServicePolicy, name: str, traffic: Traffic

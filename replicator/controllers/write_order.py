@@ -115,7 +115,7 @@ def ordered(
     dead = _dead_in_use(writes, route) if served else 0
     phased = [(_phase(one, route, dead, served=served), one) for one in writes]
     if len(phased) > 1:
-        phased.sort(key=lambda pair: _rank(*pair, route))
+        phased.sort(key=lambda pair: _rank(pair[0], pair[1], route))
     in_order = _prioritized(phased, served=served)
     return [next(in_order) if one.kind == "EndpointSlice" else one for one in changes]
 

@@ -19,7 +19,7 @@ from envoy.extensions.filters.network.http_connection_manager.v3 import http_con
 from envoy.extensions.upstreams.http.v3.http_protocol_options_pb2 import HttpProtocolOptions
 
 from clusters.model import Port
-from replicator.api.eds import EDS, Target, assignment, departures, weighted_hosts
+from replicator.api.eds import EDS, Target, assignment, departures, fallback_hosts, weighted_hosts
 from replicator.formats import Json
 from replicator.routing.model import Route
 from replicator.routing.ports import home_ports, served_ports
@@ -31,6 +31,9 @@ TYPES = (CDS, EDS, LDS)
 """The supported types, in the order in which updates are sent."""
 
 _HTTP2 = frozenset({"grpc", "http2", "h2c", "kubernetes.io/h2c"})
+_BREAKERS = "max_connections", "max_pending_requests", "max_requests"
+_UNLIMITED = {"thresholds": [{name: {"value": 2**31 - 1} for name in _BREAKERS}]}
+"""Clients otherwise stop at 1,024 concurrent calls. Java reads the limit as a signed integer."""
 
 
 def render(type_url: str, name: Name, route: Route) -> bytes:
@@ -42,7 +45,7 @@ def render(type_url: str, name: Name, route: Route) -> bytes:
 def _endpoints(name: Name, route: Route) -> ClusterLoadAssignment:
     names = selected(name, route)
     targets = []
-    for host in weighted_hosts(route):
+    for host in (*weighted_hosts(route), *fallback_hosts(route)):
         ports = (one for one in host.endpoint.ports or () if one.protocol == "TCP")
         targets += [(host, one.port) for one in ports if one.port and one.name in names][:1]
     fields = assignment(name.text, targets)
@@ -82,6 +85,7 @@ def _cluster(name: Name, route: Route) -> Cluster:
         eds_cluster_config={"eds_config": {"ads": {}, "resource_api_version": "V3"}},
         common_lb_config={"locality_weighted_lb_config": {}},
         ignore_health_on_host_removal=True,
+        circuit_breakers=_UNLIMITED,
     )
     protocols = _protocols(selected(name, route), route)
     if protocols and protocols <= _HTTP2:
@@ -94,7 +98,7 @@ def _protocols(names: set[str], route: Route) -> set[str]:
     """Return the application protocols of these ports, from the first source that has them."""
     for source in (route.ports.own, route.ports.imported, home_ports(route), served_ports(route)):
         if ports := [one for one in source if one.name in names and one.protocol == "TCP"]:
-            return {one.app_protocol or _protocol_by_name(one) for one in ports}
+            return {(one.app_protocol or _protocol_by_name(one)).lower() for one in ports}
     return set()
 
 

@@ -15,6 +15,7 @@ from replicator.api.eds import EDS
 from replicator.errors import RefusedError
 from replicator.xds.cache import ResourceCache
 from replicator.xds.names import qualified
+from replicator.xds.repeats import Repeats
 from replicator.xds.resources import CDS, TYPES
 from replicator.xds.subscription import Subscription
 
@@ -42,6 +43,7 @@ class Stream:
         self._wake = asyncio.Event()
         self._subscriptions = {url: Subscription(url, cache, self._wake.set) for url in TYPES}
         self._clusters: dict[str, bytes] = {}
+        self._repeats = Repeats(asyncio.get_running_loop().time)
         self._unsupported: str | None = None
         self._namespace = ""
         self._resumed = False
@@ -107,8 +109,13 @@ class Stream:
             raise LimitError(message, cure="request fewer, or raise xds.max_resources")
         error = request.error_detail.message[:_MAX_TEXT]
         rejected = request.HasField("error_detail")
+        is_reply = subscription.awaits(request.response_nonce)
         subscription.acknowledge(request.response_nonce, error if rejected else None)
         names = {qualified(name[:_MAX_TEXT], self._namespace) for name in request.resource_names}
+        if request.type_url == EDS and is_reply:
+            self._repeats.replied()
+        elif request.type_url == EDS and not rejected:
+            self._warm_own_clusters(names)
         if names and names == subscription.names:
             return
         growth = len(names) - len(subscription.names)
@@ -116,6 +123,17 @@ class Stream:
             message = f"all clients together requested more than {MAX_WATCHES} resources"
             raise LimitError(message, cure="let each client name only the clusters that it uses")
         await subscription.request(names)
+
+    def _warm_own_clusters(self, names: set[str]) -> None:
+        """Answer an Envoy that requests endpoints again, as it does after a cluster was edited.
+
+        Envoy does not use that cluster before the answer, and does not say which one it is. If the
+        agent is its source of clusters, its own are static and cannot change.
+        """
+        endpoints = self._subscriptions[EDS]
+        may_edit = endpoints.fails_departures and not self._subscriptions[CDS].names
+        if may_edit and names and (names != endpoints.names or self._repeats.admit()):
+            endpoints.resend(names)
 
     def _identify(self, node: Node) -> None:
         self.client = node.id[:_MAX_TEXT] or self.client

@@ -36,6 +36,8 @@ class Subscription:
         self._sent: dict[str, bytes] = {}
         self._in_flight: list[str] = []
         self._outdated: dict[str, None] = {}
+        self._unchanged: set[str] = set()
+        """Names that are to be sent even if the client has their latest state."""
         self._suspects: set[str] = set()
         """Names from a rejected response. They are sent one by one until the client accepts."""
         self._wildcard: Mapping[str, bytes] = {}
@@ -66,6 +68,7 @@ class Subscription:
         self.names.remove(name)
         self._cache.unwatch(name, self._invalidate)
         self._suspects.discard(name)
+        self._unchanged.discard(name)
         self._outdated.pop(name, None)
         self._sent.pop(name, None)
         self.rejected.pop(name, None)
@@ -77,12 +80,16 @@ class Subscription:
     def resend(self, names: Iterable[str]) -> None:
         """Send these resources again even if they have not changed."""
         for name in sorted(self.names.intersection(names)):
-            self._sent.pop(name, None)
+            self._unchanged.add(name)
             self._invalidate(name)
+
+    def awaits(self, nonce: str) -> bool:
+        """Whether a request with this nonce is the first reply to the latest response."""
+        return nonce == str(self.nonce) and self.sent_at < inf
 
     def acknowledge(self, nonce: str, error: str | None) -> None:
         """Record an ACK, or a NACK with its error. Replies to older responses are ignored."""
-        if nonce != str(self.nonce) or self.sent_at == inf:
+        if not self.awaits(nonce):
             return
         self.sent_at = inf
         names = [name for name in self._in_flight if not name or name in self.names]
@@ -115,7 +122,8 @@ class Subscription:
                 break
             del self._outdated[name]
             body = self._cache.get(EDS, name)
-            if body is not None and body != self._sent.get(name):
+            if body is not None and (body != self._sent.get(name) or name in self._unchanged):
+                self._unchanged.discard(name)
                 body = self._next_step(name, body)
                 self._sent[name] = batch[name] = body
                 size += len(body)

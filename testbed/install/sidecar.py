@@ -15,7 +15,7 @@ from . import workload
 from .clusters import Cluster
 
 _EXTENSIONS = "type.googleapis.com/envoy.extensions"
-_WORKERS = 2
+WORKERS = 2
 _BREAKERS = "max_connections", "max_pending_requests", "max_requests", "max_retries"
 _ISTIO_CLUSTER = {
     "connect_timeout": "10s",
@@ -98,4 +98,4 @@ def proxy(cluster: Cluster, pods: Sequence[str]) -> AbstractContextManager[None]
         "clusters": [_cluster(name, one, pods) for name, one in CONFIGURATIONS.items()],
     }
     enter = workload.in_client_network(cluster)
-    return envoy.running(enter, {"static_resources": resources}, workers=_WORKERS)
+    return envoy.running(enter, {"static_resources": resources}, workers=WORKERS)

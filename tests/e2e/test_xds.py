@@ -162,7 +162,7 @@ async def test_envoy_keeps_an_idle_stream_and_leaves_a_leader_that_ignores_pings
 
 def test_the_timers_of_the_envoy_example_fit_the_target_for_a_zone_lost_with_its_leader():
     config = yaml.safe_load((EXAMPLES / "envoy-ads.yaml").read_text())
-    [agent] = config["static_resources"]["clusters"]
+    agent, _ = config["static_resources"]["clusters"]
     [options] = agent["typed_extension_protocol_options"].values()
     keepalive = options["explicit_http_config"]["http2_protocol_options"]["connection_keepalive"]
     [stream] = config["dynamic_resources"]["ads_config"]["grpc_services"]

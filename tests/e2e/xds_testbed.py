@@ -129,25 +129,27 @@ class XdsTestbed(contextlib.AsyncExitStack):
         script = sys.executable, EXAMPLES / "backend.py"
         await asyncio.gather(*(self.program(ip, 8080, *script, n, ip) for n, ip in PODS.items()))
 
-    async def envoy(self, binary, config, port):
+    async def start_envoy(self, binary, config, port):
         options = "--disable-hot-restart", "--concurrency", "1", "-c", config
         await self.program("127.0.0.1", port, binary, *options)
+
+    async def envoy(self, binary, config, port):
+        await self.start_envoy(binary, config, port)
         session = await self.enter_async_context(aiohttp.ClientSession(raise_for_status=True))
 
         async def call():
             async with session.get(f"http://127.0.0.1:{port}/") as response:
                 return await response.read()
 
-        return self._traffic(call)
+        return self.keep_calling(Traffic(call))
 
     async def grpc(self, target):
         channel = grpc.aio.insecure_channel(target, [("grpc.enable_retries", 0)])
         where = (await self.enter_async_context(channel)).unary_unary("/shop.Cart/Where")
         await asyncio.wait_for(channel.channel_ready(), 90)
-        return self._traffic(lambda: where(b"", timeout=30))
+        return self.keep_calling(Traffic(lambda: where(b"", timeout=30)))
 
-    def _traffic(self, call):
-        traffic = Traffic(call)
+    def keep_calling(self, traffic):
         task = asyncio.create_task(traffic.run())
         self.callback(task.cancel)
         return traffic

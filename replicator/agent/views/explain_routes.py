@@ -261,7 +261,11 @@ class ServiceRoutes:
         text = ""
         if part.state is State.ACTIVE and cluster != self.view.cluster and self._hinted_by(output):
             text += "; it gets traffic unless the Service proxy follows the local topology hints"
-        if part.fallback and self._report.planner.inventory.settings.source_directory:
+        if part.fallback and output is Output.XDS:
+            text += (
+                f"; xDS clients get {part.fallback} of its endpoints as a fallback, at priority 1"
+            )
+        elif part.fallback and self._report.planner.inventory.settings.source_directory:
             text += f"; a reader of the files can fall back to {part.fallback} of its endpoints"
         elif part.fallback:
             text += f"; kube-proxy falls back to {part.fallback} of its endpoints, but "

@@ -22,7 +22,7 @@ class RoutedZone(TypedDict):
 class RoutedCluster(TypedDict):
     """One cluster's part of a route. ``ready`` is as published, ``in_use`` is after routing.
 
-    ``fallback`` counts the endpoints that kube-proxy uses by itself if no local one is ready.
+    ``fallback`` counts the endpoints that kube-proxy or an xDS client fails over to by itself.
     """
 
     cluster: str

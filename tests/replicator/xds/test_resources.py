@@ -58,6 +58,7 @@ def test_the_xds_resource_name_determines_which_endpoint_port_is_served(name, po
     [
         (Port("grpc-api", 1), True),
         (Port("api", 1, "TCP", "kubernetes.io/h2c"), True),
+        (Port("api", 1, "TCP", "HTTP2"), True),
         (Port("grpc", 1, "TCP", "http"), False),
         (Port("grpc-web", 1), False),
         (Port("http", 1), False),

@@ -16,7 +16,7 @@ from replicator.api.eds import EDS
 from replicator.config.settings import Xds
 from replicator.errors import ConfigError, PkiError
 from replicator.transport.pem import certificates_pem, key_pem
-from replicator.xds import cache, stream, subscription
+from replicator.xds import cache, repeats, stream, subscription
 from replicator.xds.resources import CDS, LDS
 from replicator.xds.server import XdsServer
 from testbed.ads import AdsClient
@@ -310,3 +310,48 @@ async def test_mutual_tls_rejects_untrusted_clients_and_reloads_only_valid_certi
 def test_a_client_ca_setting_without_a_server_certificate_is_rejected():
     with pytest.raises(ValueError, match="TLS needs both"):
         Xds(tls={"client_ca": "ca.crt"})
+
+
+async def envoy_client(harness, *names):
+    client = await harness.connect()
+    client._names[EDS] = list(names)
+    await client._write(EDS, node={"user_agent_name": "envoy"})
+    return client
+
+
+async def test_envoy_that_repeats_every_acknowledgement_is_not_answered_endlessly(
+    harness, monkeypatch
+):
+    monkeypatch.setattr(repeats, "PAUSE_SECONDS", 60)
+    await harness.start()
+    client = await envoy_client(harness, CART)
+    for _ in range(4):
+        response = await client.receive()
+        assert addresses(response) == {CART: ["10.1.0.1"]}
+        await client.reply(response)
+    await harness.settle(client)
+
+
+async def test_envoy_that_repeats_its_request_during_an_update_gets_all_endpoints(harness):
+    await harness.start()
+    client = await envoy_client(harness, CART, PAY)
+    first = await client.receive()
+    harness.routes.set("pay", west=[pod("10.2.0.1"), pod("10.2.0.2")])
+    update = await client.call.read()
+    await client.reply(first)
+    harness.routes.set("cart", west=[pod("10.2.0.9")])
+    await client.reply(update)
+    expected = {CART: ["10.2.0.9", "10.1.0.1"], PAY: ["10.2.0.1", "10.2.0.2"]}
+    assert addresses(await client.receive()) == expected, "the removed host is failed first"
+
+
+async def test_repeated_request_of_a_client_that_cannot_edit_clusters_is_not_answered(harness):
+    await harness.start()
+    grpc_client, envoy = await harness.client(CART), await envoy_client(harness, CART)
+    await envoy.receive()
+    envoy._names[CDS] = [CART]
+    await envoy._write(CDS)
+    await envoy.receive()
+    for client in (grpc_client, envoy):
+        await client.reply(await client.receive())
+        await harness.settle(client)

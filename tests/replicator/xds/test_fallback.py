@@ -1,0 +1,127 @@
+"""Which fallback endpoints xDS clients get, and which failback holds their first route has."""
+
+import pytest
+from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
+
+from clusters.model import Endpoint
+from replicator.api.eds import EDS, priorities
+from replicator.origins.decisions import Subject
+from replicator.routing.model import Output, RouteOutcome
+from replicator.xds.names import parse_name
+from replicator.xds.resources import render
+from tests.clusters.makers import CART
+from tests.support.routing_harness import WEB, RoutingHarness, unreachable_in
+
+PULLED = pytest.mark.parametrize("output", [Output.XDS, Output.DISCOVERY])
+
+
+def cluster_east(fallback="auto", spec=None, **annotations):
+    east = RoutingHarness(fallback=fallback)
+    east.service(spec, **{"failover": "west,north", **annotations})
+    east.pods(2)
+    east.settle()
+    return east
+
+
+def served(east):
+    """Return the priority of each cluster in the assignment."""
+    body = render(EDS, parse_name("cart.shop:http"), east.router.route(CART, Output.XDS))
+    localities = ClusterLoadAssignment.FromString(body).endpoints
+    return {one.locality.region: one.priority for one in localities}
+
+
+@pytest.mark.parametrize("setting", [True, "auto"])
+@pytest.mark.parametrize("spec", [None, {"clusterIP": "None"}, {"ipFamilies": ["IPv4", "IPv6"]}])
+def test_fallback_setting_serves_the_first_standby_cluster_at_priority_1(setting, spec):
+    assert served(cluster_east(setting, spec)) == {"east": 0, "west": 1}
+
+
+def test_cilium_withholds_fallback_endpoints_from_slices_but_not_from_xds():
+    east = cluster_east()
+    east.planner.inventory.has_cilium, east.planner.inventory.fallback = True, False
+    assert east.active_clusters() == set()
+    assert served(east) == {"east": 0, "west": 1}
+
+
+@pytest.mark.parametrize("setting", [None, False])
+def test_assignment_has_no_fallback_without_the_setting(setting):
+    assert served(cluster_east(setting)) == {"east": 0}
+
+
+def test_assignment_has_no_fallback_if_the_service_turns_it_off():
+    east = cluster_east()
+    east.service(fallback="false")
+    assert served(east) == {"east": 0}
+
+
+def test_rest_eds_gets_no_fallback_endpoints():
+    route = cluster_east().router.route(CART, Output.DISCOVERY)
+    assert set(priorities(route, "west")) == {None}
+
+
+def test_drained_or_forbidden_cluster_is_no_fallback():
+    east = cluster_east(failover="west")
+    east.decide(("drain", Subject("west"), "drained"))
+    assert served(east) == {"east": 0}
+
+
+def test_cluster_in_which_the_service_fails_probes_is_no_fallback():
+    """Envoy would send requests there while a local pod still works."""
+    east, failing = cluster_east(), unreachable_in(service=CART)
+    east.router.set_paths({"west": failing})
+    assert served(east) == {"east": 0, "north": 1}
+    east.router.set_paths({"west": failing, "north": failing})
+    assert served(east) == {"east": 0}
+
+
+def test_family_that_the_service_lacks_is_no_fallback():
+    east = cluster_east(spec={"ipFamilies": ["IPv4"]})
+    east.remote["west"] = [Endpoint("fd00:2::1", WEB)]
+    assert served(east) == {"east": 0, "north": 1}
+
+
+def addresses_in_use(east, output):
+    parts = east.router.route(CART, output).clusters.values()
+    return {one.address for part in parts for one in part.endpoints if one.ready}
+
+
+@PULLED
+def test_new_leader_serves_no_address_of_a_family_that_the_service_lacks(output):
+    east = cluster_east(None, {"ipFamilies": ["IPv4"]}, affinity="none", failover="west")
+    east.remote["west"] = [Endpoint("10.2.0.1", WEB), Endpoint("fd00:2::1", WEB)]
+    east.settle()
+    east.start()
+    assert addresses_in_use(east, output) == {"10.1.0.1", "10.1.0.2", "10.2.0.1"}
+
+
+def test_new_leader_reports_no_failover_to_a_cluster_that_has_only_the_other_family():
+    east = cluster_east(None, {"ipFamilies": ["IPv4"]}, affinity="none")
+    east.remote["west"] = [Endpoint("fd00:2::1", WEB)]
+    east.settle(11)
+    east.start()
+    assert east.router.route(CART, Output.GLOBAL).summary.outcome is RouteOutcome.NORMAL
+
+
+@PULLED
+def test_first_client_of_a_database_gets_no_members_that_only_dns_keeps(output):
+    east = cluster_east(None, {"clusterIP": "None"}, hostnames="true")
+    east.remote["west"] = [Endpoint("10.2.0.1", WEB, hostname="db-1")]
+    assert east.active_clusters() == {"west"}
+    assert addresses_in_use(east, output) == {"10.1.0.1", "10.1.0.2"}
+    east.start()
+    assert addresses_in_use(east, output) == {"10.1.0.1", "10.1.0.2"}
+
+
+@PULLED
+def test_new_leader_continues_a_real_failback_hold_for_ten_seconds(output):
+    east = cluster_east(None)
+    east.pods(0)
+    assert east.active_clusters() == {"west"}
+    east.pods(1)
+    east.start()
+    east.settle()
+    assert addresses_in_use(east, output) == {"10.1.0.1", "10.2.0.1", "10.2.0.2"}
+    east.settle(9.9)
+    assert len(addresses_in_use(east, output)) == 3
+    east.settle(0.2)
+    assert addresses_in_use(east, output) == {"10.1.0.1"}
