@@ -56,7 +56,18 @@ async def stock_client(env, target=DIRECT):
     return Traffic(lambda: where(b"", timeout=30))
 
 
-@pytest.mark.timeout(400)
+async def refuse_next_connection(address, port):
+    dialed = asyncio.Event()
+
+    def refuse(_reader, writer):
+        writer.close()
+        dialed.set()
+
+    async with await asyncio.start_server(refuse, address, port):
+        await dialed.wait()
+
+
+@pytest.mark.timeout(500)
 @isolated
 async def test_grpc_fails_no_call_when_the_only_local_pod_returns_after_100_seconds(tmp_path):
     async with one_pod_each(tmp_path) as (env, pods, _):
@@ -66,7 +77,9 @@ async def test_grpc_fails_no_call_when_the_only_local_pod_returns_after_100_seco
         await client.reaches("west")
         await pods.stop(LOCAL)
         env.keep_calling(client)
-        await asyncio.sleep(100)  # gRPC keeps dialing the removed pod, with a growing backoff.
+        # gRPC keeps dialing the removed pod. Its next backoff is far longer than the failback hold.
+        await asyncio.sleep(90)
+        await refuse_next_connection(LOCAL, 50051)
         await pods.run(east=1)
         await eventually(
             lambda: client.failures or client.answers[-50:] == ["east"] * 50, seconds=150

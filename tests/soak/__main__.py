@@ -1,7 +1,8 @@
 """Checks real agents for resource leaks under churn and seeded faults.
 
 Only the last region's agent is ever killed, so the others show the usage of one process over the
-whole run. Exits with 0 if all limits are met, otherwise 1.
+whole run. Prometheus, xDS clients and ``doctor`` read from all of them. At the end, the first agent
+fails over, and so does a fresh one in its place. Exits with 0 if all limits are met, otherwise 1.
 """
 
 from __future__ import annotations
@@ -11,11 +12,12 @@ import asyncio
 import contextlib
 import json
 import random
+import shutil
 import sys
 import tempfile
 import urllib.request
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -30,6 +32,9 @@ from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import Fault, Kind, Script
 from replicator.lab.harness.interruption import Interruption
 from replicator.lab.harness.relay import REGIONS
+from testbed.kube import prometheus
+from tests.soak import failovers
+from tests.soak.readers import READS, Readers
 from tests.soak.trends import Sample, sections, trends
 
 CHANGES = 20
@@ -77,12 +82,27 @@ class Measured(Victims):
 
     def __init__(self, folder: Path, script: Script, clock: Clock) -> None:
         super().__init__(folder, script, clock)
-        self._health = {region: f"127.0.0.1:{self._port()}" for region in script.regions}
+        self.listeners = {region: self._listeners() for region in script.regions}
         self.samples: dict[str, list[Sample]] = {region: [] for region in script.regions}
 
+    def _listeners(self) -> dict[str, Any]:
+        health, discovery, xds = (f"127.0.0.1:{self._port()}" for _ in range(3))
+        return {"health": health, "discovery": discovery, "xds": {"listen": xds}}
+
+    def program(self, region: str) -> Sequence[str]:
+        del region
+        return sys.executable, "-m", "tests.soak.agent"
+
     def config(self, region: str, ports: dict[tuple[str, str], int]) -> dict[str, Any]:
-        """Enable the metrics listener."""
-        return super().config(region, ports) | {"health": self._health[region]}
+        """Enable the listeners for metrics, discovery and xDS."""
+        return super().config(region, ports) | self.listeners[region]
+
+    async def replace_agent(self, region: str) -> None:
+        """Replace an agent with one that has no state."""
+        await self.kill_agent(region)
+        for name in ("state", "target"):
+            shutil.rmtree(self.home(region) / name)
+        await self.restart_agent(region)
 
     async def measure(self) -> None:
         """Sample every responsive agent until cancelled."""
@@ -95,7 +115,7 @@ class Measured(Victims):
             await self.clock.sleep(_SAMPLE_SECONDS)
 
     def _sample(self, region: str, at: float) -> Sample:
-        address = f"http://{self._health[region]}/metrics"
+        address = f"http://{self.listeners[region]['health']}/metrics"
         with urllib.request.urlopen(address, timeout=_TIMEOUT_SECONDS) as answer:
             series = dict(line.rsplit(" ", 1) for line in answer.read().decode().splitlines())
         used = {name: float(series[key]) for key, name in _SERIES.items()}
@@ -107,29 +127,63 @@ class Measured(Victims):
         return Sample(at, used.pop("process"), used)
 
 
-async def soak(script: Script, seconds: float) -> tuple[list[Result], dict[str, list[Sample]]]:
-    """Run for ``seconds`` and return the fault results and resource samples.
+@dataclass(frozen=True)
+class Outcome:
+    results: list[Result]
+    samples: dict[str, list[Sample]]
+    reads: dict[str, int]
+    failovers: dict[str, dict[str, list[float | None]]]
+    """The seconds of each failover, by the age of the agent and by fault."""
+
+
+async def _play(
+    world: Measured, script: Script, seconds: float
+) -> tuple[list[Result], dict[str, Any]]:
+    failovers.publish(world)
+    measuring = asyncio.create_task(world.measure())
+    results = await Run(script, world, world.clock, _announce).all(seconds)
+    measuring.cancel()
+    await asyncio.wait([measuring])
+    times = {"soaked": await failovers.measure(world)}
+    await world.replace_agent(world.regions[0])
+    return results, times | {"fresh": await failovers.measure(world)}
+
+
+async def soak(script: Script, seconds: float, seed: int) -> Outcome:
+    """Run the faults for ``seconds``, and then the failovers.
 
     Raises :class:`SystemExit` if a signal interrupts the run.
     """
+    if (programs := prometheus.programs()) is None:
+        raise SystemExit("Debian's Prometheus package cannot be downloaded; run `apt-get update`")
     clock, interruption = SystemClock(), Interruption()
     with tempfile.TemporaryDirectory(prefix="replicator-soak-") as folder:
         world = Measured(Path(folder), script, clock)
+        readers = Readers(world, programs / "prometheus", seed)
         with interruption.watching(world.kill):
             try:
                 await world.start(datetime.now(UTC))
-                measuring = asyncio.create_task(world.measure())
-                results = await Run(script, world, clock, _announce).all(seconds)
-                measuring.cancel()
-                await asyncio.wait([measuring])
+                async with readers.running(Path(folder)):
+                    results, times = await _play(world, script, seconds)
             except asyncio.CancelledError:
                 if not interruption.taken():
                     raise
             else:
-                return results, world.samples
+                return Outcome(results, world.samples, dict(readers.counts), times)
             finally:
                 await world.stop()
     raise SystemExit(_SIGNALLED + (interruption.number or 0))
+
+
+def shortfalls(outcome: Outcome) -> list[str]:
+    """Name each kind of reader that got nothing, and each failover that did not end."""
+    idle = [f"no {name}" for name in READS if not outcome.reads.get(name)]
+    return idle + [
+        f"the {age} agent did not leave exactly the {fault} within {failovers.LIMIT_SECONDS:g} s"
+        for age, times in outcome.failovers.items()
+        for fault in times
+        if None in times[fault]
+    ]
 
 
 def _announce(line: str) -> None:
@@ -145,7 +199,8 @@ def main(words: Sequence[str]) -> int:
     arguments.report.mkdir(parents=True, exist_ok=True)
     seconds = 60 * arguments.minutes
     script = script_of(arguments.seed, seconds)
-    results, samples = asyncio.run(soak(script, seconds))
+    outcome = asyncio.run(soak(script, seconds, arguments.seed))
+    results, samples = outcome.results, outcome.samples
     found = [one for region in script.regions for one in trends(region, samples[region])]
     done = script.model_copy(update={"faults": script.faults[: len(results)]})
     name = f"{arguments.minutes:g} minutes, {CHANGES} changes/s/region, seed {arguments.seed}"
@@ -153,10 +208,16 @@ def main(words: Sequence[str]) -> int:
     (arguments.report / "soak.html").write_text(page(report, sections(found)), encoding="utf-8")
     report["trends"] = [str(one) for one in found]
     report["samples"] = {region: list(map(asdict, kept)) for region, kept in samples.items()}
+    report |= {"reads": outcome.reads, "failovers": outcome.failovers}
     (arguments.report / "soak.json").write_text(json.dumps(report), encoding="utf-8")
     broken = [f"{row['fault']}: {message}" for row in report["faults"] for message in row["broken"]]
-    sys.stdout.write("".join(f"{line}\n" for line in (*map(str, found), *broken)))
-    return 0 if found and report["passed"] and all(one.passed for one in found) else 1
+    figures = [f"{count} {name}" for name, count in outcome.reads.items()]
+    for age, times in outcome.failovers.items():
+        figures += [f"{fault}, {age} agent: {times[fault]} s" for fault in times]
+    missed = shortfalls(outcome)
+    sys.stdout.write("".join(f"{line}\n" for line in (*found, *figures, *broken, *missed)))
+    is_flat = bool(found) and all(one.passed for one in found)
+    return 0 if is_flat and report["passed"] and not missed else 1
 
 
 if __name__ == "__main__":

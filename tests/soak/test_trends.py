@@ -5,7 +5,8 @@ from collections.abc import Callable
 import pytest
 
 from replicator.lab.chaos.script import Kind
-from tests.soak.__main__ import script_of
+from tests.soak.__main__ import Outcome, script_of, shortfalls
+from tests.soak.readers import READS
 from tests.soak.trends import MEASURES, Sample, sections, trends
 
 
@@ -62,3 +63,13 @@ def test_the_fault_script_is_seeded_and_kills_only_the_last_region() -> None:
     ended = {one.region for one in script.faults if one.fault in {Kind.KILL, Kind.STATE_LOST}}
     assert ended == {script.regions[-1]}
     assert len({one.fault for one in script.faults}) > 10
+
+
+def test_soak_fails_if_a_reader_got_nothing_or_a_failover_did_not_end():
+    reads, times = dict.fromkeys(READS, 1), {"soaked": {"dark node": [4.5, 4.6]}}
+    assert shortfalls(Outcome([], {}, reads, times)) == []
+    times["soaked"]["dark node"].append(None)
+    assert shortfalls(Outcome([], {}, reads | {"xDS updates": 0}, times)) == [
+        "no xDS updates",
+        "the soaked agent did not leave exactly the dark node within 30 s",
+    ]
