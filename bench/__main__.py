@@ -5,7 +5,6 @@
 
 delay       replication latency, CPU and bytes, compared with etcd and Serf
 sustained   sustained throughput, compared with etcd
-regions     CPU use with 2 to 20 clusters
 clustersets failover, CPU and memory with 3, 12 and 30 busy clusters (needs nft)
 scale       an empty agent joins ten clusters with up to 1,000,000 endpoints
 xds         latency of an endpoint change to 200 xDS streams
@@ -37,7 +36,6 @@ from bench import (
     kubernetes,
     machine,
     pages,
-    regions,
     render,
     report,
     scale,
@@ -47,7 +45,7 @@ from bench import (
 from bench.clustersets import runs as clustersets
 from bench.network import namespaces
 from bench.results import RECORDED, Results
-from bench.targets import CLUSTER_COUNTS, REGION_COUNTS, SCALE_SIZES, SLICE_SIZES
+from bench.targets import CLUSTER_COUNTS, SCALE_SIZES, SLICE_SIZES
 
 _SEED = 1
 
@@ -69,7 +67,6 @@ def _delay(run: Run) -> dict[str, Any]:
 _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "delay": _delay,
     "sustained": lambda _: asyncio.run(sustained.measure(20.0, _SEED)),
-    "regions": lambda _: asyncio.run(regions.measure(REGION_COUNTS, 30.0)),
     "clustersets": lambda run: clustersets.measure(CLUSTER_COUNTS[: 1 if run.quick else None]),
     "scale": lambda run: scale.measure(SCALE_SIZES[: 2 if run.quick else None]),
     "xds": lambda _: asyncio.run(xds.measure(200, 200)),

@@ -24,7 +24,6 @@ class Figure:
         return self.path.partition(".")[0]
 
 
-REGION_COUNTS = (2, 5, 10, 20)
 CLUSTER_COUNTS = (3, 12, 30)
 WRITE_RUNS = {1000: 5, 2000: 3}
 """Runs per number of services in the ``writes`` part."""
@@ -94,14 +93,6 @@ FIGURES = (
     Figure("sustained.times_etcd", "Throughput relative to etcd", "x"),
     Figure("sustained.replicator.cpu_us_per_change_and_member", "CPU per change and agent", "µs"),
     Figure("sustained.replicator.others_times_calm", "Slowdown of another cluster, p50", "x"),
-    *(
-        Figure(f"regions.among.{count}.{key}", label, unit, column=f"{count} clusters")
-        for key, label, unit in (
-            ("quiet_percent", "Idle agent, share of a core", "%"),
-            ("cpu_ms_per_change", "CPU per change", "ms"),
-        )
-        for count in REGION_COUNTS
-    ),
     Figure("scale.plain.1000000.cpu_seconds", "Startup and join", "s of CPU"),
     Figure("scale.plain.1000000.all_targets_seconds", "Until the prober has all endpoints", "s"),
     Figure("scale.plain.1000000.peak_mebibytes", "Peak memory", "MiB"),
