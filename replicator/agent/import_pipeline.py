@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, cast
 
 from clusters.base import Apply, Cluster
 from clusters.clock import Clock, give_way
+from clusters.companion_marks import Companion
 from clusters.concurrency import Concurrency
 from clusters.defects import Defects
 from clusters.model import Endpoints, ExportValidity, Priority, ServiceKey, SliceChange
@@ -20,7 +21,7 @@ from replicator.agent.failover_log import FailoverLog
 from replicator.agent.leader.election import Leadership
 from replicator.agent.leader.fence import fenced_write
 from replicator.checkpoint.keeper import Store
-from replicator.companions.controller import Companions, companion_in
+from replicator.companions.controller import Companions
 from replicator.config import Config
 from replicator.controllers.assembly import build_planner
 from replicator.controllers.changed_copies import LocalSpecs
@@ -28,6 +29,7 @@ from replicator.controllers.exporter import Exporter
 from replicator.controllers.inventory import InventorySettings
 from replicator.controllers.own_slices import OwnSlices
 from replicator.controllers.plan_writer import PlanWriter
+from replicator.controllers.queue_keys import queued
 from replicator.controllers.remote_view import RemoteView
 from replicator.controllers.renderers import Renderer
 from replicator.controllers.shadow import Shadow
@@ -156,8 +158,8 @@ class ImportPipeline:
     def _plan(
         self, key: ServiceKey, refusal: str, again: Callable[[], None] | None
     ) -> Sequence[SliceChange]:
-        if self.companions is not None and (companion := companion_in(key)):
-            return self.companions.plan(companion)
+        if self.companions is not None and isinstance(subject := queued(key), Companion):
+            return self.companions.plan(subject)
         if key in self._unread and self._source.local(key).standing is ExportValidity.NO_SERVICE:
             return ()
         self._unread.discard(key)
@@ -300,7 +302,7 @@ class ImportPipeline:
     def _judge_canary(self) -> None:
         if self.shadow is not None and self.writer is not None:
             failing = self.writer.failing
-            why = next((failing[key] for key in failing if not companion_in(key)), "")
+            why = next((failing[k] for k in failing if not isinstance(queued(k), Companion)), "")
             done, failed = self.writer.tally
             refused = 0 if self.companions is None else self.companions.failed_writes
             if self.shadow.judge(done, failed - refused, why):

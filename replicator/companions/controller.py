@@ -39,6 +39,7 @@ from replicator.config import Config
 from replicator.controllers.events import Events, ServiceReport
 from replicator.controllers.exporter import Exporter
 from replicator.controllers.lost_annotations import NODE, LostAnnotations
+from replicator.controllers.queue_keys import companion_key
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.late import Late
 from replicator.replication.replica import Replica
@@ -48,20 +49,6 @@ _STALLED_SECONDS = 20.0
 _POLL_SECONDS, _RECHECK_SECONDS = 0.25, 60.0
 _STEP = 200
 _TRANSIENT = frozenset({"conflict", "api_unreachable"})
-
-
-def queue_key(companion: Companion) -> ServiceKey:
-    """Return the key of a companion in the plan writer's queue."""
-    key = companion.service
-    return ServiceKey(key.namespace, f"{key.name}/{companion.purpose}")
-
-
-def companion_in(key: ServiceKey) -> Companion | None:
-    """Reverse :func:`queue_key`; return None for the key of a service."""
-    name, _, purpose = key.name.partition("/")
-    if purpose not in ("nodes", "health"):
-        return None
-    return Companion(ServiceKey(key.namespace, name), Purpose(purpose))
 
 
 class Companions:
@@ -162,7 +149,7 @@ class Companions:
             if manifest is None:
                 self._enqueue(companion, Priority.RESTORE)
             elif self._started:
-                self._queue.notice(queue_key(companion))
+                self._queue.notice(companion_key(companion))
         if changed or companions:
             for companion in sorted(self._sources.pop_dependents(key)):
                 self._republish(companion.service)
@@ -218,7 +205,7 @@ class Companions:
 
     def _enqueue(self, companion: Companion, priority: Priority = Priority.LIVE) -> None:
         if self._started:
-            self._queue.add(queue_key(companion), priority=priority)
+            self._queue.add(companion_key(companion), priority=priority)
 
     # ---- running -------------------------------------------------------------------------------
 

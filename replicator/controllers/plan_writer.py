@@ -25,6 +25,7 @@ import structlog
 
 from clusters.base import Apply, Cluster
 from clusters.clock import Clock, Deadline, give_way
+from clusters.companion_marks import Companion
 from clusters.defects import Defects, describe
 from clusters.errors import (
     ClusterError,
@@ -38,6 +39,7 @@ from clusters.pacer import Pacer
 from clusters.problem import Problem
 from clusters.work_queue import WorkQueue
 from replicator.controllers.gap_guard import GRACE_SECONDS, guarded
+from replicator.controllers.queue_keys import QueuedEvent, event_key, queued
 from replicator.controllers.switches import Switches, switches
 from replicator.units import spoken
 
@@ -221,12 +223,12 @@ class PlanWriter:
     @staticmethod
     def _task_of(key: ServiceKey) -> tuple[str, ServiceKey | None]:
         """Return what a queue key writes, and for which service."""
-        name, _, part = key.name.partition("/")
-        if not part:
-            return "writing", key
-        if "." in part:  # Only the names of Events have a dot.
+        subject = queued(key)
+        if isinstance(subject, QueuedEvent):
             return "writing Events", None
-        return f"writing the {part} companion", ServiceKey(key.namespace, name)
+        if isinstance(subject, Companion):
+            return f"writing the {subject.purpose} companion", subject.service
+        return "writing", subject
 
     async def reconcile(self, key: ServiceKey) -> None:
         """Plan and write ``key``, and requeue it if work remains."""
@@ -274,9 +276,9 @@ class PlanWriter:
             elif len(self.events) >= _MAX_QUEUED_EVENTS:
                 self._event_failed(change, "too many Events are queued")
             else:
-                event_key = ServiceKey(change.namespace, f"events/{change.name}")
-                self.events[event_key] = change
-                self._queue.add(event_key, priority=Priority.BULK)
+                own_key = event_key(QueuedEvent(change.namespace, change.name))
+                self.events[own_key] = change
+                self._queue.add(own_key, priority=Priority.BULK)
         self._queue.pop_changed(key)
         return changes
 
@@ -494,7 +496,7 @@ class PlanWriter:
                 found.append(Problem("written_late", message, cure))
         for key, why in sorted(self.failing.items()):
             message = f"cannot write {key}: {why}"
-            reason = "companion" if "/" in key.name else ""
+            reason = "" if isinstance(queued(key), ServiceKey) else "companion"
             found.append(Problem("write_refused", message, services=(str(key),), reason=reason))
         for key, (_, times) in sorted(self._reverts.items()):
             if times >= _REVERT_THRESHOLD and not self._is_uncontested(key):
