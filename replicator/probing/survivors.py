@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from replicator.probing.groups import Place, Target
+from replicator.probing.groups import Certainty, Place, Target
 from replicator.probing.table import Table
 from replicator.routing.model import VerdictScope
 
@@ -16,7 +16,8 @@ from replicator.routing.model import VerdictScope
 def candidates(table: Table) -> Iterator[Target]:
     """Yield the machines of the places that are down; see :meth:`Table.is_machine`."""
     places = table.cluster, *table.zones.values()
-    if any(one.status.down and 0 < one.by_certainty[2] < len(one.targets) for one in places):
+    down = (one for one in places if one.status.down)
+    if any(0 < one.by_certainty[Certainty.POD] < len(one.targets) for one in down):
         for key, publication in table.publications.items():
             if publication.is_mixed and key in table.services:
                 machines = filter(table.is_machine, table.services[key].targets)
