@@ -17,10 +17,11 @@ from typing import Any, NoReturn
 import structlog
 
 from replicator.agent.heap import COLLECT_AFTER
+from testbed.world.metered_loop import MeteredLoop
 
 from .faults import FAULTS, Figures
 from .layout import FLEETS, Fleet
-from .meters import MeteredLoop, heap_bytes
+from .meters import CLIENTS, heap_bytes
 from .world import BACKGROUND_LOSS, World
 
 IDLE = "idle"
@@ -61,11 +62,11 @@ async def _idle(world: World) -> Figures:
     """Measure a fleet without changes. The heap comes first, which also unshares a fork's pages."""
     loop = asyncio.get_running_loop()
     world.probes.clear()
-    memory, before = heap_bytes(), loop.cpu_seconds
+    memory, before = heap_bytes(), loop.spent
     await world.clock.sleep(IDLE_SECONDS)
     return {
         "bytes": memory,
-        "cpu_ms": 1000 * (loop.cpu_seconds - before) / IDLE_SECONDS,
+        "cpu_ms": 1000 * (loop.spent - before) / IDLE_SECONDS,
         "probes_per_second": round(world.probes.total() / IDLE_SECONDS, 1),
         # A period of one second can put a probe on both ends of the interval.
         "busiest": round((max(world.probes.values(), default=1) - 1) / IDLE_SECONDS, 3),
@@ -134,7 +135,7 @@ async def _idle_cost(world: World, folder: Path) -> Figures:
 
 
 def _run(work: Callable[..., Awaitable[None]], *arguments: Any) -> int:  # noqa: ANN401 - passed on
-    return _fork(lambda: MeteredLoop().run_until_complete(work(*arguments)))
+    return _fork(lambda: MeteredLoop(CLIENTS).run_until_complete(work(*arguments)))
 
 
 def main(size: str, seed: str, *scenarios: str) -> int:
