@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from enum import StrEnum
-from typing import Any
+from typing import Any, NamedTuple
 
 from clusters.durations import parse_duration
 from clusters.immutable import immutable
@@ -28,14 +28,11 @@ HOSTNAMES = f"{PREFIX}hostnames"
 REST = "*"
 """In a ``failover`` list: every cluster that the list does not name."""
 _NEAREST = "nearest"
-_ROUTING = (AFFINITY, MIN_READY, FAILOVER)
-_OF_CLIENTS = (*_ROUTING, BACKEND, FALLBACK, CLOSE_AFTER, HOSTNAMES)
-"""The annotations that belong in the clients' cluster."""
-ANNOTATIONS = (*_OF_CLIENTS, PROBE, HEALTH_SERVICE)
-_NAMES = [name.removeprefix(PREFIX) for name in ANNOTATIONS]
 _SWITCHES = {PROBE: "InvalidProbe", FALLBACK: "InvalidFallback", HOSTNAMES: "InvalidHostnames"}
 """The annotations that are true or false, each with the reason of its warning."""
 _LONGEST_LIST = 256
+_Known = Callable[[str], bool]
+"""Says whether a cluster is a member of the clusterset."""
 
 
 class Affinity(StrEnum):
@@ -88,6 +85,63 @@ IMPORT_DEFAULT = ServicePolicy()
 GLOBAL_DEFAULT = ServicePolicy(Affinity.LOCAL, declared=True)
 
 
+class RoutingAnnotation(NamedTuple):
+    """An annotation that decides which clusters get a service's traffic."""
+
+    name: str
+    attribute: str
+    """The field of :class:`ServicePolicy` that holds its value."""
+    invalid_reason: str
+    """The reason of the warning about an invalid value."""
+    parse: Callable[[str, _Known], object]
+    """Raises ValueError with advice. It must accept ``str`` of each value that it returns, because
+    a new leader reads the last valid value from that text."""
+
+    @property
+    def short_name(self) -> str:
+        return self.name.removeprefix(PREFIX)
+
+    def value_in(self, policy: ServicePolicy) -> object:
+        return getattr(policy, self.attribute)
+
+
+def _affinity(text: str, _known: _Known) -> Affinity:
+    if text not in tuple(Affinity):
+        raise ValueError("set it to local, none or remote")
+    return Affinity(text)
+
+
+def _min_ready(text: str, _known: _Known) -> int:
+    if re.fullmatch(r"[0-9]{1,9}", text) is None or int(text) < 1:
+        raise ValueError("set it to a number of endpoints, 1 or more")
+    return int(text)
+
+
+def _failover(text: str, known: _Known) -> FailoverOrder:
+    if text in {"all", _NEAREST}:
+        return FailoverOrder(nearest=text == _NEAREST)
+    order = tuple(name.strip() for name in text.split(","))
+    if len(order) > _LONGEST_LIST or not all(n == REST or is_dns_label(n) for n in order):
+        raise ValueError("set it to all, nearest or a list of clusters such as 'west,north,*'")
+    if len(set(order)) < len(order):
+        raise ValueError("name each cluster only once")
+    if len(order) == 1 and not known(text) and get_close_matches(text, [_NEAREST], cutoff=0.8):
+        raise ValueError("set it to nearest or to the name of a cluster")
+    return FailoverOrder(order)
+
+
+ROUTING_ANNOTATIONS = (
+    RoutingAnnotation(AFFINITY, "affinity", "UnknownAffinity", _affinity),
+    RoutingAnnotation(MIN_READY, "min_ready", "InvalidMinReady", _min_ready),
+    RoutingAnnotation(FAILOVER, "failover", "InvalidFailover", _failover),
+)
+ROUTING_NAMES = tuple(one.name for one in ROUTING_ANNOTATIONS)
+_OF_CLIENTS = (*ROUTING_NAMES, BACKEND, FALLBACK, CLOSE_AFTER, HOSTNAMES)
+"""The annotations that belong in the clients' cluster."""
+ANNOTATIONS = (*_OF_CLIENTS, PROBE, HEALTH_SERVICE)
+_NAMES = [name.removeprefix(PREFIX) for name in ANNOTATIONS]
+
+
 def allows_probes(annotations: Mapping[str, str]) -> bool:
     """Whether a service may be probed. An invalid value opts out, which is the safe side."""
     return _switch(annotations, PROBE) == "true"
@@ -106,7 +160,7 @@ def read_policy(
     annotations: Mapping[str, str],
     default: ServicePolicy,
     last: ServicePolicy | None = None,
-    known: Callable[[str], bool] = lambda _: True,
+    known: _Known = lambda _: True,
 ) -> tuple[ServicePolicy, list[Remark]]:
     """Return the policy that ``annotations`` set, and warnings about them.
 
@@ -121,20 +175,15 @@ def read_policy(
         default = replace(default, hostnames=True)
     if CLOSE_AFTER in annotations:
         default = _with_closing(default, annotations[CLOSE_AFTER], warnings)
-    if annotations.keys().isdisjoint(_ROUTING):
+    if annotations.keys().isdisjoint(ROUTING_NAMES):
         return default, warnings
-    parsers: tuple[tuple[str, str, str, Callable[[str], object]], ...] = (
-        (AFFINITY, "affinity", "UnknownAffinity", _affinity),
-        (MIN_READY, "min_ready", "InvalidMinReady", _min_ready),
-        (FAILOVER, "failover", "InvalidFailover", lambda text: _failover(text, known)),
-    )
     values: dict[str, Any] = {}
     kept: dict[str, str] = {}
-    for name, attribute, reason, parse in parsers:
+    for name, attribute, reason, parse in ROUTING_ANNOTATIONS:
         if name not in annotations:
             continue
         try:
-            values[attribute] = parse(annotations[name].strip())
+            values[attribute] = parse(annotations[name].strip(), known)
         except ValueError as error:
             safe = _safe(default)
             values[attribute] = getattr(last or safe, attribute)
@@ -158,7 +207,7 @@ def recorded_policy(last_valid: str, default: ServicePolicy) -> ServicePolicy | 
 
 
 def policy_names(annotations: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the routing annotations among ``annotations``."""
+    """Return those of ``annotations`` that belong in the clients' cluster."""
     return tuple(name for name in _OF_CLIENTS if name in annotations)
 
 
@@ -178,32 +227,7 @@ def _safe(default: ServicePolicy) -> ServicePolicy:
     return replace(default, failover=FailoverOrder(()))
 
 
-def _affinity(text: str) -> Affinity:
-    if text not in tuple(Affinity):
-        raise ValueError("set it to local, none or remote")
-    return Affinity(text)
-
-
-def _min_ready(text: str) -> int:
-    if re.fullmatch(r"[0-9]{1,9}", text) is None or int(text) < 1:
-        raise ValueError("set it to a number of endpoints, 1 or more")
-    return int(text)
-
-
-def _failover(text: str, known: Callable[[str], bool]) -> FailoverOrder:
-    if text in {"all", _NEAREST}:
-        return FailoverOrder(nearest=text == _NEAREST)
-    order = tuple(name.strip() for name in text.split(","))
-    if len(order) > _LONGEST_LIST or not all(n == REST or is_dns_label(n) for n in order):
-        raise ValueError("set it to all, nearest or a list of clusters such as 'west,north,*'")
-    if len(set(order)) < len(order):
-        raise ValueError("name each cluster only once")
-    if len(order) == 1 and not known(text) and get_close_matches(text, [_NEAREST], cutoff=0.8):
-        raise ValueError("set it to nearest or to the name of a cluster")
-    return FailoverOrder(order)
-
-
-def _ineffective(policy: ServicePolicy, known: Callable[[str], bool]) -> Iterator[Remark]:
+def _ineffective(policy: ServicePolicy, known: _Known) -> Iterator[Remark]:
     """Warn about valid values that do not do what their author probably expects."""
     failover = policy.failover
     unknown = ", ".join(name for name in failover.order if name != REST and not known(name))

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from itertools import takewhile
 
 from clusters.model import Endpoint, Fallback
+from replicator.routing.decide import FAILBACK_SECONDS
 from replicator.routing.model import (
     ClusterRoute,
     Condition,
@@ -154,4 +155,5 @@ def _destination(summary: Summary, causes: str) -> str:
         return f"{goes}."
     if causes:
         return f"{goes} because {causes}."
-    return f"{goes} until the preferred clusters have had enough ready endpoints for 10 s."
+    delay = f"{FAILBACK_SECONDS:.0f} s"
+    return f"{goes} until the preferred clusters have had enough ready endpoints for {delay}."

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from clusters.model import Endpoint, ServiceKey
+from clusters.policy import AFFINITY, ROUTING_ANNOTATIONS
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.controllers.unused_pods import OUT_OF_USE
@@ -46,12 +47,10 @@ _TITLES = {
 LACKS_FAMILY = "the clients' Service does not have its address family"
 _INVALID = "fallback: the annotation is invalid"
 _FALLBACKS = {
-    "UnknownAffinity": ("affinity", _INVALID),
-    "InvalidMinReady": ("min-ready", _INVALID),
-    "InvalidFailover": ("failover", _INVALID),
-    "AffinityNeedsBackend": ("affinity", "fallback: remote needs a backend"),
+    **{one.invalid_reason: (one.name, _INVALID) for one in ROUTING_ANNOTATIONS},
+    "AffinityNeedsBackend": (AFFINITY, "fallback: remote needs a backend"),
 }
-"""By warning reason: the setting that does not follow its annotation, and why."""
+"""By warning reason: the annotation that the policy does not follow, and why."""
 
 
 class ServiceRoutes:
@@ -199,15 +198,11 @@ class ServiceRoutes:
         marks = dict(_FALLBACKS[reason] for reason in reasons if reason in _FALLBACKS)
         headless = self.view.imported is not None and self.view.imported.headless
         if output is Output.IMPORT and headless and "PolicyHasNoEffect" in reasons:
-            marks["affinity"] = "a headless ServiceImport has no affinity"
-        values = {
-            "affinity": policy.affinity,
-            "min-ready": policy.min_ready,
-            "failover": policy.failover,
-        }
+            marks[AFFINITY] = "a headless ServiceImport has no affinity"
         return ", ".join(
-            f"{name} {value}" + (f" ({marks[name]})" if name in marks else "")
-            for name, value in values.items()
+            f"{one.short_name} {one.value_in(policy)}"
+            + (f" ({marks[one.name]})" if one.name in marks else "")
+            for one in ROUTING_ANNOTATIONS
         )
 
     def _why(self, output: Output, name: str, part: ClusterRoute) -> str:

@@ -10,13 +10,12 @@ from collections.abc import Iterator
 from clusters.model import LocalService, ServiceKey
 from clusters.names import IMPORT_KIND
 from clusters.policy import (
-    AFFINITY,
     CLOSE_AFTER,
     FAILOVER,
     GLOBAL_DEFAULT,
     HEALTH_SERVICE,
-    MIN_READY,
     REST,
+    ROUTING_NAMES,
     Affinity,
     read_policy,
 )
@@ -51,14 +50,13 @@ def ignored_policy(config: Config, service: LocalService) -> Iterator[Problem]:
 
 def _restrictions(service: LocalService) -> list[str]:
     """Return the annotations that would keep some cluster out of use."""
-    names = AFFINITY, MIN_READY, FAILOVER
     if service.joined is None:
-        return [name for name in names if name in service.misplaced]
+        return [name for name in ROUTING_NAMES if name in service.misplaced]
     annotations = service.joined.annotations
     policy, _ = read_policy(annotations, GLOBAL_DEFAULT)
     if policy.affinity is Affinity.NONE:
         return [] if REST in policy.failover.order else [FAILOVER]
-    return [name for name in names if name in annotations] or ["the default affinity local"]
+    return [name for name in ROUTING_NAMES if name in annotations] or ["the default affinity local"]
 
 
 def ignored_objects(config: Config, source: ServiceCatalog, key: ServiceKey) -> Iterator[Problem]:
