@@ -22,6 +22,7 @@ import orjson
 
 from bench.render import print_table
 from clusters.clock import SystemClock
+from clusters.defects import Uncontained
 from clusters.model import Manifest, ServiceKey
 from clusters.reading.catalog import ServiceCatalog
 from clusters.settings import ExportMode, NamespaceFilter
@@ -107,7 +108,9 @@ class _Pair:
         others = RemoteView(replica, [_SOURCE], clock.monotonic)
         wrap = partial(Shadow, canary=None, written=cluster.owned, clock=clock) if shadow else None
         settings = InventorySettings(_TARGET, mcs=True)
-        planner = build_planner(settings, (cluster, cluster), others, clock, shadow=wrap)
+        planner = build_planner(
+            settings, (cluster, cluster), others, clock, defects=Uncontained(clock), shadow=wrap
+        )
         nodes.update("node", {"spec": {"podCIDR": "10.128.0.0/24"}})
         planner.inventory.in_pod_cidr = nodes.in_pod_cidr
         return planner

@@ -104,19 +104,19 @@ class ImportPipeline:
             files=files,
             source_directory=config.source.kind == "directory",
         )
+        self.defects = Defects(clock, self._exists)
         self.planner = build_planner(
             settings,
             clusters,
             others,
             clock,
+            defects=self.defects,
             queue=self.queue,
             slices=slices,
             restored=restored,
             shadow=_shadow_of(config, self._target, clock, metrics),
         )
         self.inventory, self.router = self.planner.inventory, self.planner.router
-        self.defects = self.inventory.defects = Defects(clock, self.inventory.exists)
-        self.inventory.unreadable = others.unreadable
         self.shadow = self.planner.renderer if isinstance(self.planner.renderer, Shadow) else None
         self.cilium = CiliumCheck(self.inventory, clock, self.write_all)
         self.started = False
@@ -151,6 +151,9 @@ class ImportPipeline:
                 timed=metrics.observe_write,
                 defects=self.defects,
             )
+
+    def _exists(self, key: ServiceKey) -> bool:
+        return self.inventory.exists(key)
 
     async def _apply(self, change: SliceChange) -> None:
         await (self._target or self._source).apply(change)

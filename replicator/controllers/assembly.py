@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from clusters.base import Cluster
 from clusters.clock import Clock
+from clusters.defects import Defects
 from clusters.model import Manifest, ServiceKey
 from clusters.work_queue import WorkQueue
 from replicator.controllers.inventory import Inventory, InventorySettings
@@ -28,6 +29,7 @@ def build_planner(  # noqa: PLR0913 - injected dependencies
     others: RemoteView,
     clock: Clock,
     *,
+    defects: Defects,
     queue: WorkQueue[ServiceKey] | None = None,
     slices: OwnSlices | None = None,
     restored: Callable[[], bool] = lambda: True,
@@ -36,6 +38,7 @@ def build_planner(  # noqa: PLR0913 - injected dependencies
 ) -> ServicePlanner:
     """Return the planner for a source and a target. It has the inventory and the router.
 
+    ``defects`` contains errors in an agent; other callers pass ``Uncontained``, which raises them.
     ``queue`` is the plan writer's. In shadow mode, ``shadow`` wraps the renderer.
     """
     _, target = clusters
@@ -48,5 +51,7 @@ def build_planner(  # noqa: PLR0913 - injected dependencies
         owned = renderer.owned
     slices = OwnSlices(settings.allowed) if slices is None else slices
     queue = WorkQueue(clock) if queue is None else queue
-    inventory = inventory_type(settings, clusters, others, clock, slices=slices, owned=owned)
+    inventory = inventory_type(
+        settings, clusters, others, clock, slices=slices, owned=owned, defects=defects
+    )
     return ServicePlanner(inventory, queue, clock, renderer=renderer, restored=restored)

@@ -6,7 +6,7 @@ slices supply it, so a new agent with empty state routes exactly as its predeces
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -15,7 +15,7 @@ from typing import Literal, NamedTuple
 from clusters.addresses import ANYWHERE, AllowLists
 from clusters.base import Cluster
 from clusters.clock import Clock
-from clusters.defects import Defects, Uncontained
+from clusters.defects import Defects
 from clusters.model import ExportedService, Manifest, ServiceKey
 from clusters.multicluster.conditions import instant
 from clusters.multicluster.held_import import as_written
@@ -68,6 +68,7 @@ class Inventory:
         *,
         slices: OwnSlices,
         owned: Callable[[ServiceKey], Sequence[Manifest]],
+        defects: Defects,
     ) -> None:
         """``clusters`` are the source and the target. This object keeps ``slices`` up to date.
 
@@ -78,10 +79,7 @@ class Inventory:
         self.others = others
         self._clock = clock
         self.owned = owned
-        self.defects: Defects = Uncontained(clock)
-        """An agent replaces this with its own, which contains errors."""
-        self.unreadable: Mapping[str, Collection[ServiceKey]] = {}
-        """See :attr:`RemoteView.unreadable`."""
+        self.defects = defects
         self.imports_served = False
         """Whether the target has the ServiceImport CRD."""
         self.has_cilium = False
@@ -127,8 +125,8 @@ class Inventory:
         unstable = set(filter(self.withdrawals.is_unstable, {one.cluster for one in slices}))
         guarded = [one.manifest for one in slices if one.cluster in unstable]
         held = unconfirmed | self.withdrawals.kept(key, remote, guarded, exempt)
-        if self.unreadable:
-            held |= {cluster for cluster, keys in self.unreadable.items() if key in keys}
+        if unreadable := self.others.unreadable:
+            held |= {cluster for cluster, keys in unreadable.items() if key in keys}
 
         def deletable(cluster: str) -> bool:
             local = cluster == settings.cluster

@@ -14,6 +14,7 @@ from clusters import names
 from clusters.addresses import AllowLists
 from clusters.base import Cluster
 from clusters.clock import SystemClock
+from clusters.defects import Uncontained
 from clusters.errors import ManifestError
 from clusters.folder.manifests import Located
 from clusters.model import (
@@ -207,7 +208,9 @@ def plan_objects(
     others = FileView(settings, inputs, guessed, clock)
     target.published = others.local
     clusters = (cast("Cluster", target),) * 2
-    planner = build_planner(settings, clusters, others, clock, inventory_type=_FileInventory)
+    planner = build_planner(
+        settings, clusters, others, clock, defects=Uncontained(clock), inventory_type=_FileInventory
+    )
     inventory = planner.inventory
     inventory.listed, inventory.imports_served = True, mcs and not settings.files
     planned = Planned(warnings + others.warnings)

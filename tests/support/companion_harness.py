@@ -216,6 +216,7 @@ class CompanionCluster:
             port_store=self.store.client(),
         )
         self.imports, self.companions = self.local.imports, self.local.imports.companions
+        self.imports.router.discards_probes.bind(lambda: False)
         self.views = DrainViews(self.imports, replica.decisions)
         watches = [api.run(self.local._local_changed, self.imports.owned_changed, None)]
         works = [*watches, *self.local.controllers(lambda: asyncio.sleep(0))]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from clusters.base import ClusterHealth
+from clusters.defects import Uncontained
 from clusters.model import LocalService
 from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import InventorySettings
@@ -17,6 +18,7 @@ class FakeRemoteView:
     def __init__(self, **methods):
         self.rules = Rules({})
         self.current = True
+        self.unreadable = {}
         self.view = self.exports = lambda _: {}
         self.deletable = self.member = lambda _: True
         self.dropped = lambda _: False
@@ -46,7 +48,11 @@ def planner_of(
 ):
     """The planner of an agent in cluster ``name``. ``shadow(renderer)`` returns its Shadow."""
     clusters, settings = (source or cluster, cluster), InventorySettings(name, **given)
-    return build_planner(settings, clusters, others, clock, queue=queue, shadow=shadow)
+    planner = build_planner(
+        settings, clusters, others, clock, defects=Uncontained(clock), queue=queue, shadow=shadow
+    )
+    planner.router.discards_probes.bind(lambda: False)
+    return planner
 
 
 def writer_of(planner, queue, clock, writes=lambda: True):

@@ -101,7 +101,7 @@ class Explanations:
         found = defects.attempt("explaining", key, partial(self._explain, key, address))
         found = found or self._unexplained(key, address)
         found["warnings"][:0] = (f"{problem}." for problem in defects.problems(key))
-        for cluster, keys in sorted(self.local.imports.inventory.unreadable.items()):
+        for cluster, keys in sorted(self.local.imports.inventory.others.unreadable.items()):
             if key in keys:
                 found["warnings"].append(
                     f"An internal error keeps {cluster} from publishing {key}, so its last written "

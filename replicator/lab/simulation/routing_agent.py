@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from clusters.defects import Uncontained
 from clusters.model import (
     ChangeOp,
     Endpoint,
@@ -97,7 +98,9 @@ class RoutingAgent:
         self.process, self._key = process, api.key
         self.remote = RemoteView(process.replica, process.peers, api.clock.monotonic)
         settings = InventorySettings(process.cluster, mcs=True)
-        planner = build_planner(settings, (api, api), self.remote, api.clock)
+        planner = build_planner(
+            settings, (api, api), self.remote, api.clock, defects=Uncontained(api.clock)
+        )
         inventory, self._renderer = planner.inventory, planner.renderer
         self.router = Router(inventory, api.clock, lambda *_: None, restored=lambda: True)
         self.source = _OneService(self.router)
