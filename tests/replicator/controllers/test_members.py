@@ -8,7 +8,7 @@ import pytest
 from clusters.model import Endpoint, Port
 from clusters.names import LABEL_PROXIED, derived_name, source_cluster_of
 from replicator.origins.decisions import Subject
-from replicator.routing.model import DataPath, Loss, Output, Reachability, RouteOutcome
+from replicator.routing.model import DataPath, Loss, Output, Reachability, Reason, RouteOutcome
 from replicator.routing.staleness import Policy, Rule
 from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.clusters.multicluster.import_store import export
@@ -145,6 +145,13 @@ def test_a_failover_list_removes_the_names_only_of_a_cluster_that_it_forbids(
     else:
         east.service(HEADLESS, hostnames="true", failover=order)
     assert names(east, 20) == expected
+
+
+def test_members_that_the_policy_does_not_need_are_reported_as_in_use():
+    east = database("global")
+    route = east.router.route(CART, Output.GLOBAL)
+    assert (route.summary.active, route.summary.standby) == (("east", "north", "west"), ())
+    assert {route.clusters[name].reason for name in ("west", "north")} == {Reason.BALANCED}
 
 
 def test_a_new_agent_without_peers_keeps_the_names_during_a_drain_and_an_outage(east):

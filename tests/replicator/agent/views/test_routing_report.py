@@ -4,8 +4,10 @@ import pytest
 
 from clusters.model import Endpoint, Port, ServiceKey
 from replicator.cli.status import summary
+from replicator.controllers.router import Router
 from replicator.diagnosis.findings import assess, notices_of
 from replicator.routing.model import DataPath, Loss, Reachability
+from tests.clusters.makers import CART
 from tests.replicator.agent.views.reports import status_of
 from tests.support.routing_harness import RoutingHarness
 
@@ -76,3 +78,42 @@ def test_a_lossy_cluster_is_an_alternative_for_the_services_that_lose_nothing(na
     region.router.set_paths({"north": DataPath(Reachability.REACHABLE, loss=loss)})
     paths = {path["cluster"]: path for path in status_of(region)["routing"]["paths"]}
     assert paths["west"]["without_alternative"]["names"] == needed
+
+
+PAY = ServiceKey("shop", "pay")
+
+
+@pytest.mark.parametrize(
+    ("lossy", "losing", "congested", "overloaded"),
+    [
+        pytest.param("west", (), {"east": CART}, ["shop/cart"], id="local pods time out too"),
+        pytest.param("west", (CART,), {"east": CART}, ["shop/cart"], id="only it loses packets"),
+        pytest.param("west", (), {}, [], id="local pods answer"),
+        pytest.param("west", (), {"east": PAY}, [], id="another service is congested"),
+        pytest.param("west", (), {"north": CART}, [], id="only remote pods time out"),
+        pytest.param("west", (PAY,), {"east": CART}, [], id="another service loses packets"),
+        pytest.param("north", (), {"east": CART}, [], id="the lossy cluster is in reserve"),
+    ],
+)
+def test_mild_loss_is_called_overload_only_for_a_service_that_is_congested_locally(
+    lossy, losing, congested, overloaded
+):
+    region = RoutingHarness()
+    region.service(min_ready="2", failover="west,north")
+    region.pods(1)
+    paths = {
+        name: DataPath(Reachability.REACHABLE, congested=frozenset([key]))
+        for name, key in congested.items()
+    }
+    paths[lossy] = DataPath(Reachability.REACHABLE, loss=Loss(20, services=losing))
+    region.router.set_paths(paths)
+    rows = {row["cluster"]: row for row in status_of(region)["routing"]["paths"]}
+    assert rows[lossy]["packet_loss"]["overloaded"]["names"] == overloaded
+
+
+def test_a_router_without_a_prober_refuses_to_report_a_reachable_path():
+    region = RoutingHarness()
+    router = Router(region.planner.inventory, region.clock, lambda *_: None, restored=lambda: True)
+    router.set_paths({"west": DataPath(Reachability.REACHABLE)})
+    with pytest.raises(RuntimeError, match="the prober is not bound"):
+        router.reported_path("west")
