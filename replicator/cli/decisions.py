@@ -189,7 +189,7 @@ def forget(
 ) -> None:
     """Remove a cluster from the clusterset.
 
-    Every member deletes the cluster's endpoints and rejects it until you run `replicator admit`.
+    Every agent deletes the cluster's endpoints and rejects it until you run `replicator admit`.
 
     On a terminal, the command asks for confirmation. Without one, it does not read standard input:
     it acts at once, and warns unless you pass --yes.
