@@ -81,3 +81,22 @@ def test_a_service_without_endpoints_leaves_the_index(table):
     family = table.families["IPv6"]
     family.review(table.services[CART])
     assert family.tried == family.suspected == family.confirmed == set()
+
+
+@pytest.mark.parametrize(
+    ("accepting", "in_doubt"), [([], False), (["IPv4"], True), (["IPv4", "IPv6"], False)]
+)
+def test_an_unprobed_family_is_in_doubt_while_only_the_other_has_accepted(
+    table, accepting, in_doubt
+):
+    targets = {family: add(table, family) for family in ("IPv4", "IPv6")}
+    for family in accepting:
+        table.accepted(targets[family], 0, 0.01)
+    assert table.families["IPv6"].is_in_doubt(table.services[CART]) is in_doubt
+
+
+def test_a_suspected_service_stays_in_doubt_although_another_accepts_in_that_family(table):
+    table.accepted(add(table, "IPv4"), 0, 0.01)
+    fail(table, add(table, "IPv6"), [1])
+    table.accepted(add(table, "IPv6", key=ServiceKey("shop", "pay")), 2, 0.01)
+    assert table.families["IPv6"].is_in_doubt(table.services[CART])
