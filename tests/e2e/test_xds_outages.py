@@ -2,13 +2,18 @@
 
 import asyncio
 import contextlib
+import re
 import resource
 
 import aiohttp
 import grpc
 import pytest
 import yaml
+from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
+from replicator.api.eds import EDS
+from testbed.ads import AdsClient
+from testbed.agent_programs import ROOT
 from testbed.envoy import envoy as install_envoy
 from testbed.install.outages import frozen
 from testbed.waiting import eventually
@@ -201,3 +206,17 @@ async def test_envoy_applies_edits_of_its_own_cluster_without_waiting_for_a_chan
             write(timeout, *further)
             await eventually(lambda timeout=timeout: is_active(timeout))
         await client.reaches("east")
+
+
+@isolated
+async def test_settings_of_the_guide_serve_fallback_endpoints_over_both_ip_families(tmp_path):
+    guide = (ROOT / "docs/guides/xds.md").read_text()
+    settings = yaml.safe_load(re.search(r"```yaml\n(.*?)```", guide, re.DOTALL)[1])["config"]
+    async with one_pod_each(tmp_path, **settings) as (env, *_):
+        for server in ("127.0.0.1:18000", "[::1]:18000"):
+            client = AdsClient(await channel_to(env, server))
+            await client.subscribe(EDS, ["cart.shop:http"])
+            [assignment] = (await client.receive()).resources
+            localities = ClusterLoadAssignment.FromString(assignment.value).endpoints
+            priorities = {one.locality.region: one.priority for one in localities}
+            assert priorities == {"east": 0, "west": 1}

@@ -117,4 +117,4 @@ class Readers:
             done = await asyncio.to_thread(
                 subprocess.run, command, env=ENVIRONMENT, capture_output=True, check=False
             )
-            self.counts["doctor reports"] += b'"findings"' in done.stdout
+            self.counts["doctor reports"] += b'"causes"' in done.stdout
