@@ -80,9 +80,12 @@ async def test_after_the_drain_doctor_says_that_clients_are_sent_there(dual_stac
 @pytest.mark.slow
 @either_family
 @pytest.mark.parametrize("result", [Result.NO_ROUTE, Result.REFUSED])
+@pytest.mark.parametrize("node_ports", MODES)
 @in_modelled_time
-async def test_a_family_that_is_rejected_is_named_in_one_entry(dual_stack, family, result):
-    async with dual_stack({"web": REMOTE}) as world:
+async def test_a_family_that_is_rejected_is_named_in_one_entry(
+    dual_stack, family, result, node_ports
+):
+    async with dual_stack({"web": REMOTE}, node_ports=node_ports) as world:
         world.block("north", family, result=result)
         await world.start()
         reports = await world.reports("web")
@@ -170,14 +173,16 @@ async def test_a_dead_family_does_not_hide_a_dead_pod_of_the_other(dual_stack):
 
 
 @pytest.mark.parametrize(
-    ("family", "result", "is_only_family"),
-    slow_after_first(product(FAMILIES[::-1], [Result.NO_ROUTE, Result.LOCAL_ERROR], [False, True])),
+    ("family", "result", "is_only_family", "node_ports"),
+    slow_after_first(
+        product(FAMILIES[::-1], [Result.NO_ROUTE, Result.LOCAL_ERROR], [False, True], MODES)
+    ),
 )
 @in_modelled_time
 async def test_an_agent_whose_pod_lacks_a_family_says_that_it_cannot_check(
-    dual_stack, family, result, is_only_family
+    dual_stack, family, result, is_only_family, node_ports
 ):
-    async with dual_stack({"web": REMOTE, "pay": REMOTE}) as world:
+    async with dual_stack({"web": REMOTE, "pay": REMOTE}, node_ports=node_ports) as world:
         if is_only_family:
             world.set_families("east", "web", family)
         world.block(family, result=result)
