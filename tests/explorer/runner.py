@@ -70,7 +70,7 @@ class _Run:
         self._names = [Names(world, name, self._report) for name in world.nodes]
         self._recomputed = [Recomputed(world, name, self._report) for name in world.nodes]
         world.on_edit.append(self._stop_judging_clients)
-        self._alarms = Alarms(world, self._report)
+        self._alarms = [Alarms(world, self._report)]
         self._recovered = Recovered(world, self._report)
 
     def _report(self, rule, detail):
@@ -81,7 +81,7 @@ class _Run:
     def _stop_judging_clients(self):
         for oracle in self._oracles:
             oracle.stop()
-        self._oracles, self._names = [], []
+        self._oracles, self._names, self._alarms = [], [], []
 
     async def play(self):
         loop = asyncio.get_running_loop()
@@ -124,7 +124,7 @@ class _Run:
             self._world.network.expose_impairments(name)
             if self._world.schedule.node_agents:
                 node.connect()
-        for oracle in (*self._oracles, *self._names, *self._recomputed, self._alarms):
+        for oracle in (*self._oracles, *self._names, *self._recomputed, *self._alarms):
             oracle.tick()
         if self._until and any(rule.startswith(self._until) for rule in self._violations):
             raise _FoundError

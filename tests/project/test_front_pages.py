@@ -14,7 +14,7 @@ README, INDEX = ((ROOT / name).read_text("utf-8") for name in ("README.md", "doc
 FAULTS = {
     "local pods die": "Local pods die while no agent runs (nftables)",
     "region goes down | 4": "Region goes dark",
-    "region goes down; the [floor]": "At 200 services, a region goes dark",
+    "region goes down; the time for [bare writes]": "At 200 services, a region goes dark",
     "zone is unreachable": "One remote zone is unreachable, its pods still Ready",
     "pod is dead": "One remote pod is dead but Ready, with 20 services in use",
 }

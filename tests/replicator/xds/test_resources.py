@@ -4,7 +4,7 @@ from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
 from clusters.model import Port
 from clusters.policy import GLOBAL_DEFAULT
-from replicator.api.eds import EDS, priorities
+from replicator.api.eds import EDS, priorities, weighted_hosts
 from replicator.routing.model import Condition, Output
 from replicator.xds.names import parse_name
 from replicator.xds.resources import CDS, render
@@ -88,3 +88,14 @@ def test_rest_eds_lists_a_terminating_endpoint_that_is_the_last_resort():
     east.remote["west"] = [pod("10.2.0.1", ready=False, terminating=True)]
     east.set_unreachable("north")
     assert list(priorities(east.router.route(CART, Output.DISCOVERY), "west")) == [1]
+
+
+@pytest.mark.parametrize("output", [Output.XDS, Output.DISCOVERY])
+def test_terminating_pod_that_still_serves_is_a_last_resort_without_any_outage(output):
+    east = RoutingHarness()
+    east.remote["north"] = [pod("10.3.0.1", ready=False, serving=False, terminating=True)]
+    east.remote["west"] = [pod("10.2.0.1", ready=False, terminating=True)]
+    hosts = weighted_hosts(east.router.route(CART, output))
+    assert [host.endpoint.address for host in hosts] == ["10.2.0.1"]
+    east.remote["north"] = [pod("10.3.0.1")]
+    assert [host.cluster for host in weighted_hosts(east.router.route(CART, output))] == ["north"]
