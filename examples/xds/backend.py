@@ -18,7 +18,7 @@ async def serve(name: str, address: str) -> web.Application:
 
     methods = {"Where": grpc.unary_unary_rpc_method_handler(over_grpc)}
     server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("shop.Cart", methods)])
-    server.add_insecure_port(f"{address}:50051")
+    server.add_insecure_port(f"[{address}]:50051" if ":" in address else f"{address}:50051")
     await server.start()
     app = web.Application()
     app.router.add_get("/", over_http)

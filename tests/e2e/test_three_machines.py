@@ -11,6 +11,8 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 GUIDE = (ROOT / "docs/guides/three-machines.md").read_text("utf-8")
+IPV4, IPV6 = "192.0.2.", "2001:db8::"
+"""The machines' addresses, without their numbers. The guide has the first."""
 RELOADED = "until ssh fra grep tls_reloaded /srv/replicator.log; do sleep 1; done"
 NGINX_INSTALLED = """
 ssh fra 'mount -t tmpfs tmpfs /var/log/nginx; mount -t tmpfs tmpfs /var/lib/nginx; nginx'
@@ -31,9 +33,11 @@ def blocks(language):
     return re.findall(rf"```{language}\n(.*?)```", GUIDE, re.DOTALL)
 
 
-def run(folder, *steps):
+def run(folder, *steps, network=IPV4):
     (folder / "examples").symlink_to(ROOT / "examples")
-    script = "\n".join([(ROOT / "tests/e2e/three_machines.sh").read_text(), *steps])
+    addresses = f"NETWORK={network} PREFIX_LENGTH={24 if network == IPV4 else 64}"
+    steps = (step.replace(f"echo {IPV4}", f"echo {network}") for step in steps)
+    script = "\n".join([addresses, (ROOT / "tests/e2e/three_machines.sh").read_text(), *steps])
     limited = ["timeout", "--signal=KILL", "150"]
     isolated = ["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
     done = subprocess.run(
@@ -49,23 +53,30 @@ def run(folder, *steps):
     return done.stdout
 
 
-def test_the_guides_client_fails_over_and_its_certificates_are_renewed(tmp_path):
+@pytest.mark.parametrize("network", [IPV4, IPV6])
+def test_the_guides_client_fails_over_and_its_certificates_are_renewed(tmp_path, network):
     assert blocks("yaml")[0] in (ROOT / "examples/directory/global-cart.yaml").read_text()
     assert blocks("ini")[0] in (ROOT / "examples/directory/replicator.service").read_text()
     _installation, *steps, _start_nginx, _use_nginx = blocks("sh")
-    printed = run(tmp_path, *steps, RELOADED)
+    printed = run(tmp_path, *steps, RELOADED, network=network)
     assert re.findall(r'\{"\w+": \d+\}', printed) == blocks("json")[0].splitlines()
 
 
 @pytest.mark.skipif(
     not all(map(shutil.which, ("curl", "jq", "nginx"))), reason="needs curl, jq and nginx"
 )
-def test_the_guides_nginx_leaves_a_stopped_server_for_the_next_machine_that_works(tmp_path):
+@pytest.mark.parametrize(
+    ("network", "server"), [(IPV4, "192.0.2.3:8080"), (IPV6, "[2001:db8::3]:8080")]
+)
+def test_the_guides_nginx_leaves_a_stopped_server_for_the_next_machine_that_works(
+    tmp_path, network, server
+):
     assert blocks("nginx")[0] in (ROOT / "examples/directory/nginx-web.conf").read_text()
     _installation, configure, start, fail_over, _renew, *steps = blocks("sh")
     call = fail_over.partition("\ncall\n")[0]
     # nginx would also reach sin by retrying, if its list had every server.
     steps.append("ssh fra cat /etc/nginx/web.servers")
-    printed = run(tmp_path, NGINX_INSTALLED, configure, start, call, SERVERS_STOPPED, *steps)
-    assert re.findall(r"^server (.+);$", printed, re.MULTILINE) == ["192.0.2.3:8080"]
+    before = NGINX_INSTALLED, configure, start, call, SERVERS_STOPPED
+    printed = run(tmp_path, *before, *steps, network=network)
+    assert re.findall(r"^server (.+);$", printed, re.MULTILINE) == [server]
     assert re.findall(r"^(?:fra|iad|sin)$", printed, re.MULTILINE) == ["fra", "sin"]

@@ -1,5 +1,6 @@
 # Three machines for the commands of the guide, as network and mount namespaces on one bridge.
 # Run it in new network, mount and PID namespaces. PYTHON is the interpreter to install.
+# Each address is NETWORK followed by the machine's number.
 set -eu
 declare -A machines
 
@@ -49,8 +50,9 @@ for name in fra iad sin; do
   ip link add "$name" up master switch type veth peer name eth0 netns $!
   ssh "$name" "
     ip link set lo up
+    echo 0 > /proc/sys/net/ipv6/conf/eth0/accept_dad
     ip link set eth0 up
-    ip address add 192.0.2.${#machines[@]}/24 dev eth0
+    ip address add $NETWORK${#machines[@]}/$PREFIX_LENGTH dev eth0
     mount -t tmpfs tmpfs /srv
     mkdir /srv/.upper /srv/.work
     mount -t overlay overlay -o lowerdir=/etc,upperdir=/srv/.upper,workdir=/srv/.work /etc"
