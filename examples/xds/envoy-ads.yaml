@@ -86,6 +86,9 @@ static_resources:
         eds_config: {ads: {}, resource_api_version: V3, initial_fetch_timeout: 0s}
       connect_timeout: 1s
       lb_policy: LEAST_REQUEST
+      least_request_lb_config:
+        # By default, open requests would lower the weight of a distant cluster.
+        active_request_bias: {default_value: 0, runtime_key: cart.active_request_bias}
       ignore_health_on_host_removal: true
       circuit_breakers:
         thresholds:

@@ -107,6 +107,25 @@ async def test_envoy_that_ejects_one_of_two_local_pods_sends_a_third_abroad(tmp_
 
 @pytest.mark.slow
 @isolated
+async def test_envoy_obeys_weights_although_one_cluster_has_more_open_requests(tmp_path, envoy):
+    """A distant cluster has more open requests than a near one with the same share."""
+    async with running(tmp_path, envoy, "none", east=1, west=1) as (env, pods, client):
+        await env.decide(EAST, "weight", "west", "30")
+        await env.decide(EAST, "weight", "east", "0")
+        await client.reaches("west")
+        held = [asyncio.create_task(client.send("/hold")) for _ in range(3)]
+        await eventually(lambda: pods.held == len(held))
+        await env.decide(EAST, "weight", "east", "70")
+        await client.reaches("east", "west")
+        answers = await client.sample(300)
+        pods.release.set()
+        await asyncio.gather(*held)
+        sys.stdout.write(f"answers: {answers}\n")
+        assert answers["west"] / 3 == pytest.approx(30, abs=2)
+
+
+@pytest.mark.slow
+@isolated
 async def test_one_request_for_a_page_that_answers_503_does_not_eject_the_only_pod(tmp_path, envoy):
     async with running(tmp_path, envoy, "local", east=1, west=1) as (_, _, client):
         assert await client.send("/status/503") == 503
