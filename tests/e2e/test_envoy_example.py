@@ -174,7 +174,10 @@ async def test_envoy_survives_a_slow_post_a_broken_page_and_503_from_all_pods(tm
 @isolated
 async def test_tuned_envoy_of_the_comparison_fails_the_same_three_inputs(tmp_path, envoy):
     tuned, config = CONFIGURATIONS["tuned"], yaml.safe_load(EXAMPLE.read_text())
-    config["static_resources"]["clusters"][1].update(tuned.cluster)
+    cluster = config["static_resources"]["clusters"][1]
+    cluster.update(tuned.cluster)
+    # Envoy would apply ejections once a second, so that a fast client would see fewer failures.
+    cluster["common_lb_config"] = {**cluster["common_lb_config"], "update_merge_window": "0s"}
     [chain] = config["static_resources"]["listeners"][0]["filter_chains"]
     [host] = chain["filters"][0]["typed_config"]["route_config"]["virtual_hosts"]
     action = {"cluster": "cart", "retry_policy": dict(tuned.retries)}
