@@ -58,7 +58,7 @@ def _spread(values: Sequence[float]) -> str:
 def cells(runs: Runs) -> Iterator[Cell]:
     """Give the range of each figure over the runs, in a table for each fault."""
     for row, (name, path) in _ROWS.items():
-        if name not in runs or path not in runs[name][0]["dark"]:
+        if name not in runs:
             continue
         for fault in ("dark", "503"):
             for key, column in _COLUMNS.items():

@@ -95,7 +95,7 @@ def test_the_comparison_with_envoy_repeats_every_row_of_the_benchmark_and_names_
         for table in re.findall(r"<!-- table.*?<!-- end -->", page, re.DOTALL)
     )
     section = README.split("## Compared with")[1].split("\n## ")[0]
-    assert len(dark) == 5
+    assert len(dark) == 6
     for (path, _, failed, affected, _), (_, _, rejected, *_) in zip(dark, errors, strict=True):
         assert f"| {path} | {failed} | {affected} | {rejected} |" in section
     assert "release " + re.search(r"Release: (\S+)\.", page)[1] in section
