@@ -72,6 +72,16 @@ def with_departures(before: bytes, after: bytes) -> bytes:
     return bytes(new.SerializeToString(deterministic=True))
 
 
+@lru_cache(maxsize=8)
+def changes_only_fallback(before: bytes, after: bytes) -> bool:
+    """Whether two assignments have the same endpoints at priority 0."""
+    old, new = (
+        [one for one in ClusterLoadAssignment.FromString(body).endpoints if not one.priority]
+        for body in (before, after)
+    )
+    return old == new
+
+
 def _hosts(found: ClusterLoadAssignment, wanted: Callable[[LbEndpoint], bool]) -> set[Target]:
     rows = (row for locality in found.endpoints for row in locality.lb_endpoints if wanted(row))
     sockets = (row.endpoint.address.socket_address for row in rows)

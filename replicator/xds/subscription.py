@@ -13,11 +13,14 @@ from math import inf
 
 from replicator.api.eds import EDS
 from replicator.xds.cache import WILDCARD, ResourceCache
-from replicator.xds.resources import CDS, with_departures
+from replicator.xds.resources import CDS, changes_only_fallback, with_departures
 
 _BATCH_BYTES = 1 << 20
 """An EDS response ends after this size. gRPC clients accept 4 MiB by default."""
 _STEP_SECONDS = 0.001
+FALLBACK_SECONDS = 0.5
+"""Changes of fallback endpoints are collected this long. A response for each of them would keep
+the agent busy, and delay failovers."""
 
 
 class Subscription:
@@ -37,7 +40,10 @@ class Subscription:
         self._in_flight: list[str] = []
         self._outdated: dict[str, None] = {}
         self._unchanged: set[str] = set()
-        """Names that are to be sent even if the client has their latest state."""
+        """Names that are to be sent at once, even if the client has their latest state."""
+        self._postponed: set[str] = set()
+        """Names whose fallback endpoints have changed. ``_timer`` sends them."""
+        self._timer: asyncio.TimerHandle | None = None
         self._suspects: set[str] = set()
         """Names from a rejected response. They are sent one by one until the client accepts."""
         self._wildcard: Mapping[str, bytes] = {}
@@ -61,6 +67,8 @@ class Subscription:
 
     def close(self) -> None:
         """Release all watches."""
+        if self._timer is not None:
+            self._timer.cancel()
         for name in list(self.names):
             self._remove(name)
 
@@ -122,8 +130,9 @@ class Subscription:
                 break
             del self._outdated[name]
             body = self._cache.get(EDS, name)
-            if body is not None and (body != self._sent.get(name) or name in self._unchanged):
+            if body is not None and self._is_due(name, body):
                 self._unchanged.discard(name)
+                self._postponed.discard(name)
                 body = self._next_step(name, body)
                 self._sent[name] = batch[name] = body
                 size += len(body)
@@ -131,12 +140,31 @@ class Subscription:
                     break
         return batch or None
 
+    def _is_due(self, name: str, body: bytes) -> bool:
+        """Whether to send an assignment now. One that can wait is postponed."""
+        if name in self._unchanged or name not in self._sent:
+            return True
+        if body == self._sent[name]:
+            return False
+        if not changes_only_fallback(self._sent[name], body):
+            return True
+        self._postponed.add(name)
+        if self._timer is None:
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(FALLBACK_SECONDS, self._send_postponed)
+        return False
+
+    def _send_postponed(self) -> None:
+        names, self._postponed, self._timer = self._postponed, set(), None
+        self.resend(names)
+
     def _next_step(self, name: str, body: bytes) -> bytes:
         """Return the assignment to send now on the way to ``body``."""
         if not self.fails_departures or name not in self._sent:
             return body
         step = with_departures(self._sent[name], body)
         if step != body:
+            self._unchanged.add(name)
             self._outdated[name] = None
         return step
 

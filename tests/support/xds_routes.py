@@ -12,11 +12,12 @@ def pod(address, ports=GRPC, **fields):
     return Endpoint(address, ports, **fields)
 
 
-def route_of(name="cart", policy=IMPORT_DEFAULT, conditions=None, **clusters):
+def route_of(name="cart", policy=IMPORT_DEFAULT, conditions=None, *, fallback=False, **clusters):
     """Route a service of the namespace shop for the clients of east."""
     endpoints = {cluster: Endpoints(pods) for cluster, pods in clusters.items()}
     key = ServiceKey("shop", name)
-    return route(Inputs(key, "east", policy, endpoints, conditions or {}, true_weights=True))
+    options = {"true_weights": True, "fallback": fallback}
+    return route(Inputs(key, "east", policy, endpoints, conditions or {}, **options))
 
 
 class FakeRouteSource:

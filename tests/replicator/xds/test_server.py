@@ -11,6 +11,7 @@ from envoy.config.core.v3.health_check_pb2 import HEALTHY, UNHEALTHY
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
 from clusters.model import Port
+from clusters.policy import GLOBAL_DEFAULT
 from replicator.api.address import TcpAddress
 from replicator.api.eds import EDS
 from replicator.config.settings import Xds
@@ -355,3 +356,33 @@ async def test_repeated_request_of_a_client_that_cannot_edit_clusters_is_not_ans
     for client in (grpc_client, envoy):
         await client.reply(await client.receive())
         await harness.settle(client)
+
+
+def set_with_fallback(harness, service, local, remote):
+    pods = {"east": [pod(one) for one in local], "west": [pod(remote)]}
+    harness.routes.set(service, policy=GLOBAL_DEFAULT, fallback=True, **pods)
+
+
+async def test_failover_does_not_wait_for_changes_of_fallback_endpoints(harness, monkeypatch):
+    monkeypatch.setattr(subscription, "FALLBACK_SECONDS", 3600)
+    for service in ("cart", "pay"):
+        set_with_fallback(harness, service, ["10.1.0.1"], "10.2.0.1")
+    await harness.start()
+    client = await harness.client(CART, PAY)
+    await client.receive()
+    for service in ("cart", "pay"):
+        set_with_fallback(harness, service, ["10.1.0.1"], "10.2.0.2")
+    await harness.settle(client)
+    set_with_fallback(harness, "pay", [], "10.2.0.2")
+    assert addresses(await client.receive()) == {PAY: ["10.2.0.2"]}
+
+
+async def test_every_change_of_fallback_endpoints_arrives_without_another_change(harness):
+    set_with_fallback(harness, "cart", ["10.1.0.1"], "10.2.0.1")
+    await harness.start()
+    client = await envoy_client(harness, CART)
+    await client.receive()
+    for old, new in (("10.2.0.1", "10.2.0.2"), ("10.2.0.2", "10.2.0.3")):
+        set_with_fallback(harness, "cart", ["10.1.0.1"], new)
+        assert addresses(await client.receive()) == {CART: ["10.1.0.1", new, old]}
+        assert addresses(await client.receive()) == {CART: ["10.1.0.1", new]}
