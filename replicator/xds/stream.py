@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from math import inf
+from typing import Any
 
 import grpc
 from envoy.config.core.v3.base_pb2 import Node
@@ -30,6 +31,12 @@ class LimitError(RefusedError):
     """A client exceeded a limit, and its stream ends."""
 
     code: Code = "xds_limit"
+
+
+def _ignore_failure(operation: asyncio.Future[Any]) -> None:
+    """Keep asyncio from logging a read or write that failed because the stream is over."""
+    if not operation.cancelled():
+        operation.exception()
 
 
 class Stream:
@@ -82,8 +89,8 @@ class Stream:
         finally:
             usable.cancel()
             current.cancel()
-            if not reading.cancel() and not reading.cancelled():
-                reading.exception()  # The stream is over; a failed read needs no log entry.
+            reading.cancel()
+            reading.add_done_callback(_ignore_failure)
             for subscription in self._subscriptions.values():
                 subscription.close()
 
@@ -159,8 +166,15 @@ class Stream:
                 nonce=str(subscription.nonce),
                 resources=[{"type_url": url, "value": body} for body in resources.values()],
             )
-            async with asyncio.timeout(REPLY_SECONDS):
-                await asyncio.shield(self._context.write(response))
+            await self._write(response)
+
+    async def _write(self, response: DiscoveryResponse) -> None:
+        """Send a response. The write outlives a timeout or the stream, and may fail afterwards."""
+        writing = asyncio.ensure_future(self._context.write(response))
+        writing.add_done_callback(_ignore_failure)
+        async with asyncio.timeout(REPLY_SECONDS):
+            await asyncio.wait([writing])
+        writing.result()
 
     def problems(self) -> Iterator[Problem]:
         """Yield the client's outstanding rejections and unsupported requests."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import itertools
 
 import grpc
@@ -265,6 +266,23 @@ async def test_an_unresponsive_client_is_disconnected(harness, monkeypatch, pods
         with contextlib.suppress(grpc.RpcError):
             await client.call.read()
     assert await client.call.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+
+
+async def test_clients_that_leave_during_updates_cause_no_traceback(harness):
+    unhandled = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: unhandled.append(context))
+    await harness.start()
+    for number in range(60):
+        client = await harness.client(CART)
+        await client.receive()
+        await harness.settle(client)
+        harness.routes.set("cart", east=[pod(f"10.1.1.{number}")])
+        for _ in range(number % 6):  # The client leaves at each step of the update.
+            await asyncio.sleep(0)
+        client.call.cancel()
+        await eventually(lambda: not harness.server._streams)
+    gc.collect()
+    assert not unhandled
 
 
 async def test_a_port_in_use_is_a_configuration_error(harness):
