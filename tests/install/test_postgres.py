@@ -21,7 +21,16 @@ HOST = "postgres-client.pg.svc.cluster.local"
 @pytest.fixture(scope="module", autouse=True)
 def installed(deployed):
     with members.installed(POSTGRES, deployed.values()):
+        # A new replica lags by a WAL segment until it streams, and Patroni refuses to promote it.
+        east = deployed["east"]
+        wait_for(lambda: streaming_replicas(east) == 2, "both replicas to stream", RECOVERY)
         yield
+
+
+def streaming_replicas(cluster):
+    query = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
+    psql = "psql", "-h", HOST, "-U", "postgres", "-Atc", query
+    return int(cluster.kubectl(SCOPE, "exec", "postgres-0", "--", *psql))
 
 
 def patronictl(cluster, *words):
@@ -43,7 +52,9 @@ def settled_primary(east):
 
 def switch_over(east, to):
     if settled_primary(east) != to:
-        patronictl(east, "switchover", "--candidate", to, "--force")
+        # patronictl also exits with 0 when Patroni refuses.
+        printed = patronictl(east, "switchover", "--candidate", to, "--force")
+        assert f'Successfully switched over to "{to}"' in printed
 
 
 def address_of(cluster):
