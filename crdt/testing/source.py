@@ -10,8 +10,10 @@ import ast
 import cmath
 import inspect
 import pickle
+import re
 from collections import ChainMap, Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping
+from copy import deepcopy
 from dataclasses import is_dataclass, replace
 from enum import Enum
 from itertools import groupby
@@ -25,8 +27,11 @@ from crdt.testing.recording import FOLDED
 from crdt.testing.schedule import Do, Event, Schedule
 
 _NAMED = (type, FunctionType, BuiltinFunctionType, MethodDescriptorType)
+_REQUIRED = inspect.Parameter.empty
 _NOT_FINITE = frozenset({"nan", "inf", "nanj", "infj"})
 """The words in the ``repr`` of a number that Python reads as undefined names."""
+_LONGEST_CALL = 20_000
+"""Shared parts are written at each use, so a call can grow exponentially with its depth."""
 
 
 def source(schedule: Schedule) -> str:
@@ -53,10 +58,20 @@ def expression(value: object) -> str:
 
     A value that has none, such as a lambda, keeps its ``repr``.
     """
+    for write in (_nested, _unpickling):
+        with Caught():
+            return write(value)
+    return repr(value)
+
+
+def _nested(value: object) -> str:
+    """Write ``value`` part by part; raise RecursionError if it has a cycle or grows too long."""
     for write in (_scalar, _container, _own_repr, _constructor_call, _unpickling):
-        with Caught():  # the value's own methods may raise anything, and it may contain itself
+        with Caught() as caught:  # the value's own methods may raise anything
             if (text := write(value)) is not None:
                 return text
+        if isinstance(caught.error, RecursionError):
+            raise caught.error
     return repr(value)
 
 
@@ -71,7 +86,7 @@ def _scalar(value: Any) -> str | None:  # noqa: ANN401 - any argument
     if type(value) is float and not cmath.isfinite(value):
         return f"float('{value}')"
     if type(value) is complex:  # its `repr` also loses the sign of a zero
-        return f"complex({expression(value.real)}, {expression(value.imag)})"
+        return f"complex({_nested(value.real)}, {_nested(value.imag)})"
     if type(value) is memoryview:
         return f"memoryview({value.tobytes()!r})"
     bound = not isinstance(getattr(value, "__self__", None), ModuleType | type | None)
@@ -83,18 +98,18 @@ def _scalar(value: Any) -> str | None:  # noqa: ANN401 - any argument
 def _member(member: Enum) -> str:
     kind, name = type(member), member.name
     if name not in kind.__members__:  # a combination of flags
-        return f"{_name(kind)}({expression(member.value)})"
+        return f"{_name(kind)}({_nested(member.value)})"
     if name.isidentifier() and not iskeyword(name):
         return f"{_name(kind)}.{name}"
     return f"{_name(kind)}[{name!r}]"
 
 
 def _listed(values: Iterable[object]) -> str:
-    return ", ".join(map(expression, values))
+    return ", ".join(map(_nested, values))
 
 
 def _mapping(items: Mapping[object, object]) -> str:
-    return "{" + ", ".join(f"{expression(k)}: {expression(v)}" for k, v in items.items()) + "}"
+    return "{" + ", ".join(f"{_nested(k)}: {_nested(v)}" for k, v in items.items()) + "}"
 
 
 def _container(value: Any) -> str | None:  # noqa: ANN401 - any argument
@@ -108,10 +123,10 @@ def _container(value: Any) -> str | None:  # noqa: ANN401 - any argument
         OrderedDict: lambda: f"OrderedDict({_mapping(value)})",
         Counter: lambda: f"Counter({_mapping(value)})",
         ChainMap: lambda: f"ChainMap({_listed(value.maps)})",
-        defaultdict: lambda: f"defaultdict({expression(value.default_factory)}, {_mapping(value)})",
+        defaultdict: lambda: f"defaultdict({_nested(value.default_factory)}, {_mapping(value)})",
     }
     if type(value).__name__ == "PrettyIter":  # from `st.iterables`; a run has exhausted it
-        return f"iter({expression(value._values)})"  # noqa: SLF001 - it has no public form
+        return f"iter({_nested(value._values)})"  # noqa: SLF001 - it has no public form
     write = writers.get(type(value))
     return write() if write else None
 
@@ -127,22 +142,48 @@ def _own_repr(value: object) -> str | None:
 def _constructor_call(value: object) -> str | None:
     """Pass the attributes of ``value`` to its class, if that gives the same data again."""
     kind = type(value)
+    hidden: dict[str, object] = {}
     if isinstance(value, list | set | frozenset | dict | tuple) and not hasattr(value, "_fields"):
         contents = dict(value) if isinstance(value, dict) else list(value)
         given: dict[str, object] = {}
         positional: list[object] = [contents]
     else:
-        positional = []
+        positional, hidden = [], _hidden_defaults(value)
         given = {
             name: getattr(value, name if hasattr(value, name) else f"_{name}")
             for name, parameter in inspect.signature(kind).parameters.items()
             if parameter.kind not in {parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD}
         }
-    again = kind(*positional, **given)
+    given = {name: one for name, one in given.items() if one is not hidden.get(name, _REQUIRED)}
+    again = kind(*deepcopy(positional), **deepcopy(given))  # a constructor may change its arguments
     if fingerprint(again) != fingerprint(value) and again != value:
         return None
-    keywords = (f"{name}={expression(one)}" for name, one in given.items())
-    return f"{_name(kind)}({', '.join((*map(expression, positional), *keywords))})"
+    texts = ((name, _nested(one)) for name, one in given.items())
+    keywords = (f"{name}={text}" for name, text in texts if name not in hidden or _parses(text))
+    call = f"{_name(kind)}({', '.join((*map(_nested, positional), *keywords))})"
+    if len(call) > _LONGEST_CALL:
+        raise RecursionError
+    return call
+
+
+def _hidden_defaults(value: object) -> dict[str, object]:
+    """Return the defaults of the parameters that the ``repr`` of a dataclass omits."""
+    if not is_dataclass(value):
+        return {}
+    shown = set(re.findall(r"(\w+)=", repr(value)))
+    return {
+        name: parameter.default
+        for name, parameter in inspect.signature(type(value)).parameters.items()
+        if parameter.default is not _REQUIRED and name not in shown
+    }
+
+
+def _parses(text: str) -> bool:
+    try:
+        ast.parse(text, mode="eval")
+    except SyntaxError:
+        return False
+    return True
 
 
 def _unpickling(value: object) -> str:

@@ -58,6 +58,40 @@ class Tags(list):
     pass
 
 
+UNSET = object()
+
+
+@dataclass(frozen=True)
+class Put:
+    ttl: object = field(default=UNSET, repr=False)
+    key: object = field(default=lambda value: value, repr=False)
+
+
+@dataclass
+class Cached:
+    name: str
+    cache: dict = field(default_factory=lambda: defaultdict(lambda: 0), repr=False)
+
+
+@dataclass
+class Route:
+    parts: list
+
+    def __post_init__(self):
+        self.parts.insert(0, "root")
+
+
+@dataclass
+class Node:
+    parent: object = field(default=None, repr=False, compare=False)
+    children: list = field(default_factory=list)
+
+
+class Commit:
+    def __init__(self, parents):
+        self.parents = parents
+
+
 def local_class():
     @dataclass
     class Local:
@@ -148,3 +182,30 @@ def test_every_schedule_that_a_check_prints_names_an_enum_member_and_replays(cap
         assert "arguments=(Level.LOW,)" in text
         with pytest.raises(LawBroken):
             check_laws(tied, eval(text, IMPORTS))  # noqa: S307 - our own line
+
+
+@pytest.mark.parametrize("value", [Put(), Cached("x")], ids=["default", "default factory"])
+def test_the_replay_line_omits_a_hidden_default_that_has_no_expression(value):
+    assert replayed(value) == value
+
+
+def test_a_report_leaves_an_argument_unchanged_whose_constructor_mutates_its_input():
+    route = Route(["x"])
+    assert replayed(route).parts == route.parts == ["root", "x"]
+
+
+@pytest.mark.timeout(30)
+def test_the_replay_line_recreates_a_tree_whose_nodes_know_their_parent():
+    root = Node()
+    root.children += [Node(root), Node(root)]
+    again = replayed(root)
+    assert [child.parent is again for child in again.children] == [True, True]
+
+
+@pytest.mark.timeout(30)
+def test_the_replay_line_recreates_a_history_with_many_shared_ancestors():
+    head = Commit([])
+    for _ in range(30):
+        head = Commit([Commit([head]), Commit([head])])
+    left, right = replayed(head).parents
+    assert left.parents[0] is right.parents[0]
