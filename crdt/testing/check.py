@@ -279,7 +279,7 @@ def _examined(
     wiring.check_operations(crdt)
     known: list[Law[S]] = [*state_laws(crdt), *run_laws(crdt)]
     chosen = _select(known, laws, skipped_laws(crdt))
-    if schedule is not None:
+    if isinstance(schedule, Schedule):
         check_schedule(crdt, schedule)
     if schedule is not None and laws is None:
         chosen = _replaying(crdt, chosen, schedule)

@@ -113,3 +113,8 @@ def test_a_schedule_replays_with_an_operation_that_has_no_signature():
 
     compiled = replace(DATED, operations={"write": operation(Compiled(), st.just("x"))})
     assert all(finding.held for finding in examine(compiled, Schedule(2, (Do(0, "write", ()),))))
+
+
+def test_examine_searches_a_named_law_with_a_budget_in_place_of_the_schedule():
+    (finding,) = examine(OVERCLAIMING, FEW, laws=["commutative"])
+    assert not finding.held
