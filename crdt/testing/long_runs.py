@@ -56,8 +56,13 @@ _SHARE = 0.65
 """The long schedules per ordinary one; twice as many if a type has both a merge and deltas."""
 _WRITING = (0.5, 0.5, 0.6, 0.7)
 """The shares of steps that are operations."""
-_RESTARTING = (0.0, 0.05, 0.1)
-"""The shares of steps that restart a replica, if the type has ``restarts``."""
+_RESTARTING = (0.05, 0.1)
+"""The shares of steps that restart a replica, in a batch with restarts."""
+_UNINTERRUPTED = 2
+"""If the type has ``restarts``, a further batch with restarts follows this many without.
+
+It replaces none of them, because a restart discards the history that other bugs need.
+"""
 _SERVER_ROUNDS = 2
 """The rounds of syncs that end a schedule with a server; the laws run more if it needs them."""
 _MANY = 6
@@ -93,7 +98,9 @@ def _content(crdt: Crdt[S], pools: Pools, name: str) -> int | None:
 class _Style(Generic[S]):
     """Plans the schedules of one batch."""
 
-    def __init__(self, runs: LongRuns[S], pools: Pools, random: Random, way: Way) -> None:
+    def __init__(
+        self, runs: LongRuns[S], pools: Pools, random: Random, way: Way, *, restarts: bool = True
+    ) -> None:
         crdt, choice = runs.crdt, random.choice
         self.pools, self.random, self.contents = pools, random, runs.contents
         self.steps, self.pushes = runs.longest, way == "operation convergence"
@@ -103,7 +110,7 @@ class _Style(Generic[S]):
         self.links = sync_round(self.replicas) if crdt.server else []
         """The only sources and targets, if the type has a server."""
         self.writing = choice(_WRITING)
-        self.restarting = choice(_RESTARTING) if crdt.restarts else 0.0
+        self.restarting = choice(_RESTARTING) if restarts and crdt.restarts else 0.0
         if self.pushes:  # a restarted replica receives each message again, which takes longer
             self.restarting /= 2
         self.saving = self.restarting and choice((0.0, 0.0, self.restarting))
@@ -319,7 +326,15 @@ class LongRuns(Generic[S]):
             return 0
         crdt = self.crdt
         both = crdt.delta is not None and not crdt.only_deltas
-        return round(examples * _SHARE * (2 if both else 1) / _BATCH)
+        batches = round(examples * _SHARE * (2 if both else 1) / _BATCH)
+        return batches + (batches // _UNINTERRUPTED if crdt.restarts else 0)
+
+    def _kind(self, number: int) -> tuple[bool, int]:
+        """Return whether a batch has restarts, and its number among the batches of that kind."""
+        if not self.crdt.restarts:
+            return False, number
+        earlier, place = divmod(number, _UNINTERRUPTED + 1)
+        return (True, earlier) if place == _UNINTERRUPTED else (False, number - earlier)
 
     def _ways(self, laws: Collection[str]) -> list[Way]:
         crdt = self.crdt
@@ -350,10 +365,12 @@ class LongRuns(Generic[S]):
         if not self.contents:
             self.starters = starters(self.crdt, self.pools)
             self.contents = {name: _content(self.crdt, self.pools, name) for name in self.pools}
+        restarts, number = self._kind(number)
         way = ways[number % len(ways)]
-        random = Random(f"{self.seed} {number}")  # noqa: S311 - a reproducible search
+        seed = f"{self.seed} {number}{' with restarts' * restarts}"
+        random = Random(seed)  # noqa: S311 - a reproducible search
         pools = self.pools if data is None else refilled(crdt, data, self.pools, self.longest)
-        style = _Style(self, pools, random, way)
+        style = _Style(self, pools, random, way, restarts=restarts)
         merge = _merge(by_deltas(crdt) if way == "delta convergence" else crdt, hasty=hasty)
         run = _Run(crdt, merge, style.replicas, laws if style.causal else {*laws} - {"meaning"})
         shared = are_plain(pools)

@@ -153,7 +153,7 @@ def test_a_long_schedule_with_saves_and_restarts_runs_as_it_does_in_a_network(wa
     )
     runs, kinds = long.LongRuns(crdt, drawn(crdt, 30, 0), 3, 40, 0), set()
     runs.suspect(crdt, {way}, 0, None, hasty=False)
-    for seed in range(100):  # only two styles in nine save
+    for seed in range(100):  # only one style in three saves
         style = long._Style(runs, runs.pools, long.Random(seed), way)
         plan, network = style.plan(), Network(crdt, ("a", "b", "c"))
         kinds |= {step[0] for step in plan}
@@ -220,3 +220,17 @@ def test_partial_deltas_cause_no_false_alarm_and_hide_no_bug():
     assert next(check._search(crdt, laws, pools, budget), None) is not None
     small = replace(budget, longest=14)
     assert next(check._search(crdt, laws, pools, small), None) is None
+
+
+def test_a_type_with_restarts_also_gets_every_long_schedule_of_one_without(monkeypatch):
+    def searched(crdt):
+        found = []
+        monkeypatch.setattr(long._Run, "is_right", lambda _, plan, _way: not found.append(plan))
+        runs = long.LongRuns(crdt, drawn(crdt, 30, 0), 3, 40, 0)
+        for number in range(runs.batches(150)):
+            runs.suspect(crdt, {"convergence"}, number, None, hasty=False)
+        return found
+
+    with_restarts, without = (searched(replace(forked_past(), restarts=r)) for r in (True, False))
+    assert [plan for plan in with_restarts if plan in without] == without
+    assert any(step[0] is Restart for plan in with_restarts for step in plan)
