@@ -356,6 +356,12 @@ class ServiceIndex:
         hidden = filter(self._hidden.__contains__, self.elements(key) if self._hidden else ())
         return any(projection.is_ready(value) for _, _, value in self._states(hidden))
 
+    def hidden_endpoints(self, key: ServiceKey) -> Endpoints:
+        """Return a Service's endpoints that are hidden from local consumers."""
+        hidden = filter(self._hidden.__contains__, self.elements(key) if self._hidden else ())
+        states = self._states(hidden)
+        return Endpoints(projection.endpoint_of(element, value) for element, _, value in states)
+
     def shows_ready(self, key: ServiceKey) -> bool:
         """Return whether a Service has a visible, ready endpoint."""
         return any(projection.is_ready(value) for _, _, value in self._seen(key))

@@ -1,5 +1,6 @@
 """The gauge ``replicator_service_state``. ``tests/e2e/test_alerted_clients.py`` has the alerts."""
 
+import shutil
 from cProfile import Profile
 
 import pytest
@@ -219,4 +220,132 @@ async def test_service_that_only_has_clients_here_has_not_failed_over(world, sel
     if not selects:
         remove_selector(world)
     await world.begin()
+    assert (world.works("cart"), await states(world)) == (True, {(state, "shop/cart"): 1})
+
+
+@on_clusters(2)
+async def test_scrape_that_a_snapshot_interrupts_names_the_service(world):
+    world.deploy("cart", {HOME: 1, "c1": 2})
+    for cluster in world.names:
+        make_unready(world, cluster, "cart")
+    await world.begin(settle=5)
+    scrape = world[HOME].views.scrape.__self__.service_states()
+    steps = scrape.examine()
+    next(steps)
+    await world.kill("c1")
+    shutil.rmtree(world.folder / "c1" / "state")
+    world.scale("c1", "cart", 1)
+    await world.begin(["c1"], settle=30)
+    list(steps)
+    assert list(scrape.series()) == [("not_ready", "shop/cart", 1)]
+
+
+def change_spec(world, **fields):
+    service = world.stores[HOME].get("Service", NAMESPACE, "cart")
+    world.stores[HOME].put(service | {"spec": service["spec"] | fields})
+
+
+def configure_home(world, settings):
+    config = world.config
+    world.config = lambda name: config(name) | (settings if name == HOME else {})
+
+
+def deploy_with_remote_affinity(world, remote):
+    world.deploy("cart", remote)
+    world.declare(HOME, "cart", {"global": "true", "affinity": "remote", "backend": "pods"})
+    world.declare(HOME, "pods", {})
+    world.scale(HOME, "pods", 2)
+
+
+def hide_by_accept(world):
+    configure_home(world, {"accept": {NAMESPACE: []}})
+
+
+def hide_by_networks(world):
+    configure_home(world, {"networks": {"c1": ["10.99.0.0/16"]}})
+
+
+def keep_on_node(world):
+    change_spec(world, internalTrafficPolicy="Local")
+
+
+def misspell_failover_list(world):
+    service = world.stores[HOME].get("Service", NAMESPACE, "cart")
+    annotations = service["metadata"]["annotations"] | {"replicator.dev/failover": "nowhere"}
+    world.stores[HOME].put(
+        service | {"metadata": service["metadata"] | {"annotations": annotations}}
+    )
+
+
+EXCLUSIONS = [hide_by_accept, hide_by_networks, misspell_failover_list]
+
+
+@pytest.mark.parametrize(
+    ("exclude", "target", "state"),
+    [
+        *((exclude, "admin", "not_ready") for exclude in (*EXCLUSIONS, keep_on_node)),
+        *((exclude, 9090, "unserved") for exclude in EXCLUSIONS),
+    ],
+)
+@on_clusters(2)
+async def test_port_without_local_pods_pages_only_if_an_excluded_cluster_has_it(
+    world, exclude, target, state
+):
+    world.deploy("cart", {HOME: 2, "c1": 2})
+    declare_admin_port(world, HOME)
+    declare_admin_port(world, "c1", target)
+    exclude(world)
+    await world.begin(settle=10)
+    assert (world.works("cart"), await states(world)) == (True, {(state, "shop/cart"): 1})
+
+
+@on_clusters(2)
+async def test_family_that_no_pod_has_does_not_page_beside_an_excluded_cluster(world):
+    world.deploy("cart", {HOME: 2, "c1": 2})
+    change_spec(world, ipFamilies=["IPv4", "IPv6"], ipFamilyPolicy="RequireDualStack")
+    hide_by_accept(world)
+    await world.begin(settle=10)
+    assert (world.works("cart"), await states(world)) == (True, {("not_ready", "shop/cart"): 1})
+
+
+@pytest.mark.parametrize(
+    "loss",
+    [lambda world: make_unready(world, "c1", "cart"), hide_by_accept],
+    ids=["unready", "accept"],
+)
+@on_clusters(2)
+async def test_port_that_no_pod_has_does_not_page_when_the_local_backend_takes_over(world, loss):
+    deploy_with_remote_affinity(world, {"c1": 2})
+    declare_admin_port(world, HOME)
+    remove_selector(world)
+    loss(world)
+    await world.begin()
+    assert (world.works("cart"), await states(world)) == (True, {("not_ready", "shop/cart"): 1})
+
+
+@on_clusters(3)
+async def test_port_of_deleted_remote_pods_pages_although_unready_ones_lack_it(world):
+    deploy_with_remote_affinity(world, {"c1": 2, "c2": 2})
+    declare_admin_port(world, HOME)
+    declare_admin_port(world, "c2", 9090)
+    remove_selector(world)
+    await world.begin()
+    make_unready(world, "c1", "cart")
+    world.scale("c2", "cart", 0)
+    await world.clock.sleep(15)
+    assert await states(world) == {("unserved", "shop/cart"): 1}
+
+
+@pytest.mark.parametrize(("is_drained", "state"), [(False, "unproven"), (True, "unverified")])
+@on_clusters(3)
+async def test_service_that_prefers_remote_pods_pages_only_after_a_failover(
+    world, is_drained, state
+):
+    world.unprobed.add("c2")
+    deploy_with_remote_affinity(world, {"c1": 2 * is_drained, "c2": 2})
+    remove_selector(world)
+    await world.begin()
+    if is_drained:
+        decide(world, DRAIN, DRAINED)
+        await world.clock.sleep(15)
     assert (world.works("cart"), await states(world)) == (True, {(state, "shop/cart"): 1})

@@ -52,7 +52,7 @@ class FactReader:
         self.failing = set() if writer is None else writer.all_blocked()
         self.waiting = {} if writer is None else writer.waiting
         others = self._inventory.others
-        self.indexes = {remote.origin: remote.index for remote in others.remotes()}
+        self.update_indexes()
         self._clusters = sorted([self._here, *self._inventory.remote_clusters()])
         self._known = {self._here, *others.heard_at(), *self._inventory.written_clusters()}
         self._heard = {self._here} | {
@@ -60,6 +60,10 @@ class FactReader:
             for name, heard_at in others.heard_at().items()
             if heard_at is not None and (others.staleness(name) or 0) < LAGGING_RELAYED_SECONDS
         }
+
+    def update_indexes(self) -> None:
+        """Call this after other tasks have run: an index that a snapshot replaced is unusable."""
+        self.indexes = {remote.origin: remote.index for remote in self._inventory.others.remotes()}
 
     def read(self, key: ServiceKey, *, after_failover: bool = False) -> Iterator[ServiceFacts]:
         """Yield the facts of each output, or what they would be without the local pods."""
@@ -75,6 +79,16 @@ class FactReader:
             outputs = (Output.GLOBAL, *outputs)
         for output in outputs:
             yield self._facts(view, output, router.preview(view, output))
+
+    def could_fill_gap(self, key: ServiceKey) -> bool:
+        """Whether any pod, even an unready or hidden one, has a port or family that is unserved."""
+        hidden = [index.hidden_endpoints(key) for index in self.indexes.values()]
+        for facts in self.read(key):
+            missing = facts.uses - facts.served
+            pods = [*hidden, *(offer.published for offer in facts.offers)]
+            if served_uses(missing, pods) or served_uses(missing, pods, ready=False):
+                return True
+        return False
 
     def is_probed(self, cluster: str, key: ServiceKey) -> bool:
         """Whether probes are sent to a service in a cluster."""

@@ -66,6 +66,11 @@ class ServiceStates:
 
     def examine(self) -> Iterator[None]:
         """Fill :attr:`found`. The caller may run other tasks after each short step."""
+        for _ in self._steps():
+            yield
+            self._reader.update_indexes()
+
+    def _steps(self) -> Iterator[None]:
         for number, key in enumerate(list(self._router.summaries), 1):
             for summary in self._routes(key):
                 self._note(key, self._of_route(key, summary))
@@ -138,6 +143,8 @@ class ServiceStates:
         """Whether another cluster should be serving too. Without a preference, no route says so."""
         if route.outcome is not RouteOutcome.NORMAL or route.unfit or route.emptied:
             return True
+        if self._router.local_cluster in route.standby:
+            return False
         local = self._planner.inventory.source.local(key)
         only_has_clients = local.joined and not (local.joined.selects or local.joined.backend)
         return local.export is not None and not only_has_clients
@@ -164,19 +171,26 @@ class ServiceStates:
             return None
         if found.step == Step.NOT_IMPORTED and not self._planner.renderer.writes(key):
             return None  # In shadow mode, other software may serve the clients.
-        is_lost = any(self._may_have_lost(key, route, found) for route in self._routes(key))
-        if found.clients and found.step in _DECLARED_IN_VAIN and not is_lost:
+        step = found.step
+        if found.clients and step not in _DECLARED_IN_VAIN and not self._reader.could_fill_gap(key):
+            step = Step.PORTS  # A trace names an excluded cluster first, even if it would not help.
+        is_lost = any(self._may_have_lost(key, route, step) for route in self._routes(key))
+        if found.clients and step in _DECLARED_IN_VAIN and not is_lost:
             return ServiceState.NOT_READY
         return ServiceState.UNSERVED
 
-    def _may_have_lost(self, key: ServiceKey, route: Summary, found: Trace) -> bool:
+    def _may_have_lost(self, key: ServiceKey, route: Summary, step: str) -> bool:
         """Whether a failover may have left a port or an IP family behind.
 
         It has not if the pods that it left are still listed, and lack that port or family too.
         """
         if route.outcome is RouteOutcome.NORMAL:
             return False
-        if found.step not in _IN_NO_POD or not route.causes:
+        if step not in _IN_NO_POD:
             return True
+        if not route.causes:  # The service prefers remote pods, but none is usable.
+            hiding = (name for name, one in self._reader.indexes.items() if one.hides_ready(key))
+            listed = {*route.unfit, *hiding}
+            return not listed or not listed.issuperset(route.emptied)
         has_left_local_pods = Reason.NO_READY_ENDPOINTS in route.causes.values()
         return has_left_local_pods and not self._planner.inventory.source.local(key).endpoints
