@@ -102,8 +102,9 @@ class JoinCheck:
         return _cluster_in(read_file(self._folder / target.cluster / "tls.crt")) or target.cluster
 
     def _check_certificate(self, target: Target) -> None:
+        """Refuse one member's certificate in another's directory, but not in one for a renewal."""
         member = self._member(target)
-        if member != target.cluster and (self._folder / member / "tls.crt").exists():
+        if member != target.cluster and {member, target.cluster} <= set(_members(self._folder)):
             message = f"{self._folder / target.cluster} holds a certificate of {member}"
             cure = f"issue one for {target.cluster} with `replicator pki issue`"
             raise InputError(message, cure=cure)
@@ -161,6 +162,15 @@ def _cluster_in(pem: bytes) -> str | None:
     with suppress(PkiError, ProtocolError):
         return identity_of(parse_certificates(pem, "tls.crt")[0]).cluster
     return None
+
+
+def _members(folder: Path) -> Iterator[str]:
+    """Yield the clusters that the Helm values from ``init`` name."""
+    for path in folder.glob("*/values.yaml"):
+        with suppress(OSError, ValueError, KeyError, TypeError, yaml.YAMLError):
+            config = yaml.safe_load(path.read_text(encoding="utf-8"))["config"]
+            yield str(config["cluster"])
+            yield from (str(peer["cluster"]) for peer in config["peers"])
 
 
 def _clusters_of_agents(config_maps: str) -> Iterator[str]:

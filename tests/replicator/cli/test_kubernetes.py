@@ -191,8 +191,8 @@ def test_join_applies_tls_secrets_and_prints_the_install_command(
     assert "--context CLUSTER=CONTEXT" in missing.error
 
 
-@pytest.mark.parametrize(("holder", "status"), [("east", 0), ("west", 2), (None, 2)])
-def test_join_renews_a_certificate_from_a_second_directory_only_in_its_own_cluster(
+@pytest.mark.parametrize(("holder", "status"), [("east", 0), ("west", 2), (None, 0)])
+def test_join_stores_a_certificate_from_a_second_directory_except_in_another_members_cluster(
     capsys, tmp_path, monkeypatch, holder, status
 ):
     members = "--cluster=east=east.example:7443", "--cluster=west=west.example:7443"
