@@ -13,6 +13,8 @@ from testbed.waiting import eventually
 from tests.soak.agent import SILENT_PODS
 
 SERVICES = "steady-0", "steady-1"
+UNREADY = "unready"
+"""A service whose only pod is never ready, so that every scrape has a service to report."""
 LIMIT_SECONDS = 30.0
 _NODES, _ROUNDS = 6, 3
 _PROOF_SECONDS = 15.0
@@ -27,7 +29,7 @@ def _address(region, service, node):
 
 
 def publish(world):
-    """Give each service a pod on every node of every region."""
+    """Give each service a pod on every node of every region, and add the unready service."""
     for number, region in enumerate(world.regions):
         for service in SERVICES:
             addresses = [_address(number, service, node) for node in range(_NODES)]
@@ -35,6 +37,9 @@ def publish(world):
             for node, endpoint in enumerate(manifest["endpoints"]):
                 endpoint |= {"nodeName": f"node-{node}", "zone": "abc"[node % 3]}
             replace(world.home(region) / "source" / f"{service}.yaml", json.dumps(manifest))
+    unready = endpoint_slice(UNREADY, [_address(0, SERVICES[0], _NODES)])
+    unready["endpoints"][0]["conditions"] = {"ready": False}
+    replace(world.home(world.regions[0]) / "source" / f"{UNREADY}.yaml", json.dumps(unready))
 
 
 @contextlib.asynccontextmanager

@@ -24,8 +24,20 @@ from testbed.agent_programs import COMMAND, ENVIRONMENT
 from testbed.kube.ports import free_ports
 from tests.soak import failovers
 
-READS = "metrics scrapes", "discovered targets", "xDS streams", "xDS updates", "doctor reports"
+READS = (
+    "metrics scrapes",
+    "samples of the unready service",
+    "discovered targets",
+    "xDS streams",
+    "xDS updates",
+    "doctor reports",
+)
 """What :attr:`Readers.counts` counts."""
+_UNREADY = f'replicator_service_state{{state="not_ready",name="{NAMESPACE}/{failovers.UNREADY}"}}'
+_QUERIES = {
+    "metrics scrapes": "sum(sum_over_time(up[1y]))",
+    "samples of the unready service": f"sum(sum_over_time({_UNREADY}[1y]))",
+}
 _STREAMS = 3
 """Concurrent xDS streams to each agent. A new client replaces each one that leaves."""
 _DOCTOR_SECONDS = 20.0
@@ -81,11 +93,10 @@ class Readers:
     async def _count_polls(self):
         api = f"http://{self._prometheus_address}/api/v1"
         async with aiohttp.ClientSession(raise_for_status=True) as session:
-            scrapes = await session.get(
-                f"{api}/query", params={"query": "sum(sum_over_time(up[1y]))"}
-            )
-            rows = (await scrapes.json())["data"]["result"]
-            self.counts["metrics scrapes"] = sum(int(row["value"][1]) for row in rows)
+            for name, query in _QUERIES.items():
+                response = await session.get(f"{api}/query", params={"query": query})
+                rows = (await response.json())["data"]["result"]
+                self.counts[name] = sum(int(row["value"][1]) for row in rows)
             targets = await (await session.get(f"{api}/targets")).json()
             self.counts["discovered targets"] = len(targets["data"]["droppedTargets"])
 
