@@ -228,3 +228,4 @@ async def test_foreign_conditions_on_an_export_are_kept(mcs: MulticlusterMesh, n
     told = await mcs.expect_export("west", name, NO_SERVICE)
     assert conditions(told)["Audited"] == ("True", "Checked")
     assert (await admin.get(f"{SLICES}/{name}"))["metadata"]["name"] == name
+    await mcs.expect_nowhere(name)  # Otherwise a later test would count the imports' deletion.
