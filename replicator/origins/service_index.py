@@ -353,14 +353,16 @@ class ServiceIndex:
 
     def hides_ready(self, key: ServiceKey) -> bool:
         """Return whether a Service has a ready endpoint that is hidden from local consumers."""
-        hidden = filter(self._hidden.__contains__, self.elements(key) if self._hidden else ())
-        return any(projection.is_ready(value) for _, _, value in self._states(hidden))
+        states = self._states(self._hidden_of(key))
+        return any(projection.is_ready(value) for _, _, value in states)
 
     def hidden_endpoints(self, key: ServiceKey) -> Endpoints:
         """Return a Service's endpoints that are hidden from local consumers."""
-        hidden = filter(self._hidden.__contains__, self.elements(key) if self._hidden else ())
-        states = self._states(hidden)
+        states = self._states(self._hidden_of(key))
         return Endpoints(projection.endpoint_of(element, value) for element, _, value in states)
+
+    def _hidden_of(self, key: ServiceKey) -> Iterator[bytes]:
+        return filter(self._hidden.__contains__, self.elements(key) if self._hidden else ())
 
     def shows_ready(self, key: ServiceKey) -> bool:
         """Return whether a Service has a visible, ready endpoint."""
