@@ -346,10 +346,17 @@ class Crdt(Generic[S]):
         return state, None if message is SKIPPED else clone(message)
 
 
+class _UnknownOperationError(KeyError, ValueError):
+    """A failed lookup of an operation, and a bad value in a schedule."""
+
+    def __str__(self) -> str:
+        return str(self.args[0])  # KeyError would quote the message.
+
+
 def unknown_operation(crdt: Crdt[S], name: str) -> ValueError:
     """Return the error for a schedule that names an operation that ``crdt`` lacks."""
     known = ", ".join(map(repr, sorted(crdt.operations)))
-    return ValueError(
+    return _UnknownOperationError(
         f"{crdt.name} has no operation {name!r}; if it was renamed, "
         f"change the schedule to use one of {known}"
     )

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from crdt.testing import (
     AssumptionWarning,
+    At,
     Budget,
     Crdt,
     Delta,
@@ -85,6 +86,11 @@ def test_an_overflow_that_fails_the_check_is_not_counted_as_broken_laws():
 def test_a_schedule_with_a_renamed_operation_is_rejected_with_the_known_names(replay):
     with pytest.raises(ValueError, match=r"dated has no operation 'set'.*one of 'write'"):
         replay(DATED, Schedule(2, (Do(0, "set", ("x",)),)))
+
+
+def test_performing_an_unknown_operation_raises_a_key_error():
+    with pytest.raises(KeyError, match=r"^dated has no operation 'set'"):
+        DATED.perform("set", DATED.new("a"), At("a", 1), ["x"])
 
 
 @pytest.mark.parametrize(
