@@ -14,7 +14,7 @@ import re
 from collections import ChainMap, Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping
 from copy import deepcopy
-from dataclasses import is_dataclass, replace
+from dataclasses import fields, is_dataclass, replace
 from enum import Enum
 from itertools import groupby
 from keyword import iskeyword
@@ -30,8 +30,9 @@ _NAMED = (type, FunctionType, BuiltinFunctionType, MethodDescriptorType)
 _REQUIRED = inspect.Parameter.empty
 _NOT_FINITE = frozenset({"nan", "inf", "nanj", "infj"})
 """The words in the ``repr`` of a number that Python reads as undefined names."""
-_LONGEST_CALL = 20_000
-"""Shared parts are written at each use, so a call can grow exponentially with its depth."""
+_LOADS = "__import__('pickle').loads"
+_LONGEST = 20_000
+"""Shared parts are written at each use, so an expression can grow exponentially with its depth."""
 
 
 def source(schedule: Schedule) -> str:
@@ -128,7 +129,13 @@ def _container(value: Any) -> str | None:  # noqa: ANN401 - any argument
     if type(value).__name__ == "PrettyIter":  # from `st.iterables`; a run has exhausted it
         return f"iter({_nested(value._values)})"  # noqa: SLF001 - it has no public form
     write = writers.get(type(value))
-    return write() if write else None
+    return _bounded(write()) if write else None
+
+
+def _bounded(text: str) -> str:
+    if len(text) > _LONGEST:
+        raise RecursionError
+    return text
 
 
 def _own_repr(value: object) -> str | None:
@@ -155,22 +162,21 @@ def _constructor_call(value: object) -> str | None:
             if parameter.kind not in {parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD}
         }
     given = {name: one for name, one in given.items() if one is not hidden.get(name, _REQUIRED)}
+    # Written first, because `deepcopy` would not finish with tuples that are too long to write.
+    texts = {name: (_hidden if name in hidden else _nested)(one) for name, one in given.items()}
     again = kind(*deepcopy(positional), **deepcopy(given))  # a constructor may change its arguments
     if fingerprint(again) != fingerprint(value) and again != value:
         return None
-    texts = ((name, _nested(one)) for name, one in given.items())
-    keywords = (f"{name}={text}" for name, text in texts if name not in hidden or _parses(text))
-    call = f"{_name(kind)}({', '.join((*map(_nested, positional), *keywords))})"
-    if len(call) > _LONGEST_CALL:
-        raise RecursionError
-    return call
+    keywords = (f"{name}={text}" for name, text in texts.items() if text is not None)
+    return _bounded(f"{_name(kind)}({', '.join((*map(_nested, positional), *keywords))})")
 
 
 def _hidden_defaults(value: object) -> dict[str, object]:
     """Return the defaults of the parameters that the ``repr`` of a dataclass omits."""
     if not is_dataclass(value):
         return {}
-    shown = set(re.findall(r"(\w+)=", repr(value)))
+    shown = set(re.findall(r"\b(\w+)=", repr(value)))
+    shown -= {one.name for one in fields(value) if not one.repr}
     return {
         name: parameter.default
         for name, parameter in inspect.signature(type(value)).parameters.items()
@@ -178,13 +184,21 @@ def _hidden_defaults(value: object) -> dict[str, object]:
     }
 
 
-def _parses(text: str) -> bool:
-    try:
+def _hidden(value: object) -> str | None:
+    """Write an optional hidden field, if possible without names that the user must import."""
+    text = _nested(value)
+    with Caught():
+        ast.literal_eval(text)
+        return text
+    if _LOADS in text and not text.startswith(_LOADS):
+        raise RecursionError  # Pickles of pickles stay short, and would hide exponential work.
+    with Caught():
+        return _unpickling(value)
+    with Caught():
         ast.parse(text, mode="eval")
-    except SyntaxError:
-        return False
-    return True
+        return text
+    return None
 
 
 def _unpickling(value: object) -> str:
-    return f"__import__('pickle').loads({pickle.dumps(value)!r})"
+    return f"{_LOADS}({pickle.dumps(value)!r})"

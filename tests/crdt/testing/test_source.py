@@ -10,7 +10,7 @@ from enum import Enum, Flag, IntEnum, StrEnum
 from fractions import Fraction
 from ipaddress import IPv4Address, IPv6Address
 from typing import NamedTuple
-from uuid import UUID
+from uuid import UUID, uuid4
 
 import pytest
 from hypothesis import given, settings
@@ -65,6 +65,18 @@ UNSET = object()
 class Put:
     ttl: object = field(default=UNSET, repr=False)
     key: object = field(default=lambda value: value, repr=False)
+
+
+@dataclass(frozen=True)
+class Query:
+    text: str
+    key: object = field(default=lambda value: value, repr=False)
+
+
+@dataclass(frozen=True)
+class Traced:
+    number: int
+    context: object = field(default_factory=uuid4, repr=False, compare=False)
 
 
 @dataclass
@@ -209,3 +221,36 @@ def test_the_replay_line_recreates_a_history_with_many_shared_ancestors():
         head = Commit([Commit([head]), Commit([head])])
     left, right = replayed(head).parents
     assert left.parents[0] is right.parents[0]
+
+
+def test_the_replay_line_omits_a_hidden_default_whose_name_occurs_in_another_field():
+    assert replayed(Query("key=1")) == Query("key=1")
+
+
+@pytest.mark.timeout(30)
+def test_the_replay_line_recreates_a_dataclass_with_a_very_long_word():
+    assert replayed(Query("f" * 500_000)) == Query("f" * 500_000)
+
+
+def test_the_replay_line_needs_no_import_for_the_class_of_a_hidden_field(monkeypatch):
+    monkeypatch.delitem(IMPORTS, "UUID")
+    value = Traced(1)
+    assert replayed(value).context == value.context
+
+
+@pytest.mark.timeout(30)
+def test_the_replay_line_recreates_a_hidden_field_with_many_shared_tuples():
+    shared = ()
+    for _ in range(40):
+        shared = shared, shared
+    left, right = replayed(Traced(1, shared)).context
+    assert left is right
+
+
+@pytest.mark.timeout(10)
+def test_the_replay_line_recreates_hidden_fields_that_share_dataclasses():
+    head = Traced(0)
+    for number in range(40):
+        head = Traced(number, (head, head))
+    left, right = replayed(head).context
+    assert left is right
