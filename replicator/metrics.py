@@ -220,10 +220,12 @@ class Metrics(Registry):
         )
         self.materialize_errors = self._counter(
             "materialize_errors_total",
-            "Failed writes by error code; api_busy is HTTP 429 or 5xx, event is any failed Event.",
+            "Failed writes by error code; api_busy is HTTP 429 or 5xx, event is any failed Event, "
+            "and reverted omits writes of a status.",
             reason=(
                 *("api_busy", "api_forbidden", "api_unauthorized", "api_unreachable", "conflict"),
-                *("event", "internal", "name_taken", "timeout", "write_denied", "write_refused"),
+                *("event", "internal", "name_taken", "reverted", "timeout"),
+                *("write_denied", "write_refused"),
             ),
         )
         self.materialize_conflicts = self._counter(

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from clusters.clock import Clock
+from clusters.model import ServiceKey
 from replicator.agent.agent import Agent
 from replicator.agent.failover import Failover
 from replicator.agent.local_cluster import LocalCluster
@@ -29,6 +30,7 @@ from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics
 from replicator.probing.dialer import Dial
 from replicator.probing.source_address import CanSend
+from replicator.routing.uses import Use
 from replicator.transport.tls import LiveTls
 
 if TYPE_CHECKING:
@@ -80,6 +82,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         reporters=tuple(one for one in optional if one is not None),
     )
     facts = partial(FactReader, config, local, failover.prober)
+    usual_gaps: dict[ServiceKey, set[Use]] = {}
     gauges = Gauges(
         metrics,
         clusters.clusters,
@@ -90,7 +93,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         health,
         tls,
         clock,
-        service_states=lambda: ServiceStates(facts()),
+        service_states=lambda: ServiceStates(facts(), usual_gaps),
     )
     families = partial(UnverifiedFamilies, failover.prober, imports.router, can_send)
     return Views(

@@ -330,12 +330,12 @@ class PlanWriter:
                 attempt.retries.append(priority)
             if change is None:
                 continue
-            object_id, content = _object_id(change), _content_of(change)
+            content = _content_of(change)
             if (known := self._cached_rejection(change)) is not None:
                 attempt.failed.append(change)
                 attempt.errors.append(known)
                 attempt.retries.append(Priority.BULK)
-            elif self._was_reverted(key, object_id, content):
+            elif self._was_reverted(key, change, content):
                 attempt.failed.append(change)
                 attempt.retries.append(priority)
             elif not await self._write(key, change, content, priority, attempt):
@@ -437,8 +437,9 @@ class PlanWriter:
     def _count_error(self, reason: str) -> None:
         self._errors[reason] = self._errors.get(reason, 0) + 1
 
-    def _was_reverted(self, key: ServiceKey, object_id: _ObjectId, content: bytes) -> bool:
+    def _was_reverted(self, key: ServiceKey, change: SliceChange, content: bytes) -> bool:
         """Return whether this write was recently reverted; true only once, so a retry proceeds."""
+        object_id = _object_id(change)
         at, written = self._written.get(object_id, (0.0, None))
         if content != written or (now := self._clock.monotonic()) - at >= _REVERT_WINDOW_SECONDS:
             return False
@@ -447,6 +448,8 @@ class PlanWriter:
             self._queue.forget(key)
         self._reverts[key] = now, self._reverts.get(key, (now, 0))[1] + 1
         self._conflicts += 1
+        if not change.subresource:  # No client depends on a status.
+            self._count_error("reverted")
         _log.warning("write_undone", service=str(key), object=object_id[2], kind=object_id[0])
         return True
 
@@ -530,7 +533,7 @@ class PlanWriter:
     @property
     def tally(self) -> tuple[int, int]:
         """Counts since startup of successful writes, and of failed or reverted writes."""
-        failed = sum(n for reason, n in self._errors.items() if reason != "event")
+        failed = sum(n for why, n in self._errors.items() if why not in {"event", "reverted"})
         return sum(self._writes.values()), failed + self._conflicts
 
     def counters(self) -> WriteTotals:

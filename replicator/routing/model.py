@@ -366,6 +366,8 @@ class Summary:
     """The unused clusters that would take over as a last resort and are expected to answer."""
     unfit: tuple[str, ...] = field(default=(), compare=False)
     """The unused, permitted clusters that have pods, none of which could take over."""
+    prefers_remote: bool = field(default=False, compare=False)
+    """The affinity is ``remote``, so local pods are only a backup."""
 
     @property
     def review_at(self) -> float:

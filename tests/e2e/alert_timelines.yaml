@@ -266,6 +266,39 @@ tests:
               command: replicator doctor
       - {eval_time: 6m, alertname: ReplicatorServicesWithoutEndpoints, exp_alerts: []}
 
+  - name: a reverted status does not page
+    interval: 1m
+    input_series:
+      - series: replicator_materialize_conflicts_total{instance="a"}
+        values: 0+1x10
+    alert_rule_test:
+      - {eval_time: 10m, alertname: ReplicatorWritesRefused, exp_alerts: []}
+
+  - name: a page from an agent of 1.13 does not hide that of an older cluster
+    interval: 1m
+    input_series:
+      - series: replicator_service_state{instance="a",local_cluster="east",state="unserved",name="shop/pay"}
+        values: 1 1
+      - series: replicator_service_state{instance="a",local_cluster="east",state="last_resort",name="shop/db"}
+        values: 1 1
+      - series: replicator_routed_services{instance="a",outcome="no_endpoints",fault="true"}
+        values: 1 1
+      - series: replicator_routed_services{instance="a",outcome="last_resort",fault="true"}
+        values: 1 1
+      - series: replicator_routed_services{instance="b",outcome="no_endpoints",fault="true"}
+        values: 3 3
+      - series: replicator_routed_services{instance="b",outcome="last_resort",fault="true"}
+        values: 4 4
+    alert_rule_test: []
+    promql_expr_test:
+      - expr: count by (outcome, local_cluster) (ALERTS{alertstate="firing",fault="true"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{outcome="no_endpoints",local_cluster="east"}', value: 1}
+          - {labels: '{outcome="last_resort",local_cluster="east"}', value: 1}
+          - {labels: '{outcome="no_endpoints"}', value: 1}
+          - {labels: '{outcome="last_resort"}', value: 1}
+
   - name: an agent of 1.12, which names no service, still pages
     interval: 1m
     input_series:

@@ -349,3 +349,77 @@ async def test_service_that_prefers_remote_pods_pages_only_after_a_failover(
         decide(world, DRAIN, DRAINED)
         await world.clock.sleep(15)
     assert (world.works("cart"), await states(world)) == (True, {(state, "shop/cart"): 1})
+
+
+async def states_after_deleting(world, cluster):
+    """Scrape before a cluster's pods are deleted, and twice afterwards."""
+    await world.begin()
+    assert await states(world) == {("not_ready", "shop/cart"): 1}
+    world.scale(cluster, "cart", 0)
+    await world.clock.sleep(15)
+    first = await states(world)
+    await world.clock.sleep(30)
+    assert await states(world) == first
+    return first
+
+
+@pytest.mark.parametrize("affinity", ["local", "remote"])
+@pytest.mark.parametrize("unused", ["port", "family"])
+@on_clusters(2)
+async def test_gap_from_before_the_preferred_pods_were_deleted_does_not_page(
+    world, affinity, unused
+):
+    if affinity == "local":
+        world.deploy("cart", {HOME: 2, "c1": 2})
+    else:
+        deploy_with_remote_affinity(world, {"c1": 2})
+    if unused == "port":
+        declare_admin_port(world, HOME)
+    else:
+        change_spec(world, ipFamilies=["IPv4", "IPv6"], ipFamilyPolicy="RequireDualStack")
+    if affinity == "remote":
+        remove_selector(world)
+    found = await states_after_deleting(world, HOME if affinity == "local" else "c1")
+    assert (world.works("cart"), found) == (True, {("not_ready", "shop/cart"): 1})
+
+
+@on_clusters(2)
+async def test_port_that_deleted_pods_had_pages_beside_many_unused_ports(world):
+    world.deploy("cart", {HOME: 2, "c1": 2})
+    ports = world.stores[HOME].get("Service", NAMESPACE, "cart")["spec"]["ports"]
+    unused = [{"name": f"a{one}", "port": 90 + one, "targetPort": "admin"} for one in range(9)]
+    change_spec(world, ports=[*ports, *unused])
+    declare_admin_port(world, HOME, 9090)
+    assert await states_after_deleting(world, HOME) == {("unserved", "shop/cart"): 1}
+
+
+@on_clusters(2)
+async def test_port_that_the_pods_gained_before_their_deletion_pages(world):
+    world.deploy("cart", {HOME: 2, "c1": 2})
+    ports = world.stores[HOME].get("Service", NAMESPACE, "cart")["spec"]["ports"]
+    declare_admin_port(world, HOME)
+    await world.begin()
+    assert await states(world) == {("not_ready", "shop/cart"): 1}
+    change_spec(world, ports=ports)
+    declare_admin_port(world, HOME, 9090)
+    await world.clock.sleep(15)
+    assert await states(world) == {}
+    world.scale(HOME, "cart", 0)
+    await world.clock.sleep(15)
+    assert await states(world) == {("unserved", "shop/cart"): 1}
+
+
+@pytest.mark.parametrize(
+    "loss",
+    [lambda world: make_unready(world, HOME, "pods"), lambda world: world.scale(HOME, "pods", 0)],
+    ids=["unready", "deleted"],
+)
+@on_clusters(2)
+async def test_service_that_prefers_remote_pods_does_not_page_for_its_local_standby(world, loss):
+    world.unprobed.add("c1")
+    deploy_with_remote_affinity(world, {"c1": 2})
+    remove_selector(world)
+    await world.begin()
+    loss(world)
+    await world.clock.sleep(15)
+    assert (world.works("cart"), await states(world)) == (True, {("unproven", "shop/cart"): 1})

@@ -90,8 +90,10 @@ groups:
       - alert: ReplicatorServicesOnLastResort
         expr: >-
           sum without (name, state) (max without (instance, pod) (replicator_service_state{state="last_resort"}))
-          or ignoring (clusterset, local_cluster)
-          max without (instance, pod, outcome, fault) (replicator_routed_services{outcome="last_resort",fault="true"}) > 0
+          or max without (instance, pod, outcome, fault) (
+          replicator_routed_services{outcome="last_resort",fault="true"} > 0
+          unless ignoring (clusterset, local_cluster, outcome, fault, state, name) replicator_service_state{state="last_resort"}
+          )
         for: 1m
         keep_firing_for: 2m
         labels: {severity: critical, outcome: last_resort, fault: "true"}
@@ -104,8 +106,10 @@ groups:
       - alert: ReplicatorServicesWithoutEndpoints
         expr: >-
           sum without (name, state) (max without (instance, pod) (replicator_service_state{state="unserved"}))
-          or ignoring (clusterset, local_cluster)
-          max without (instance, pod, outcome, fault) (replicator_routed_services{outcome="no_endpoints",fault="true"}) > 0
+          or max without (instance, pod, outcome, fault) (
+          replicator_routed_services{outcome="no_endpoints",fault="true"} > 0
+          unless ignoring (clusterset, local_cluster, outcome, fault, state, name) replicator_service_state{state="unserved"}
+          )
         for: 1m
         keep_firing_for: 2m
         labels: {severity: critical, outcome: no_endpoints, fault: "true"}
@@ -195,11 +199,7 @@ groups:
           command: replicator status
       # The window spans the longest wait for a retry. A longer one would prolong a brief error.
       - alert: ReplicatorWritesRefused
-        expr: >-
-          sum without (instance, pod) (
-          increase(replicator_materialize_errors_total{reason!="event"}[3m])
-          or label_replace(increase(replicator_materialize_conflicts_total[3m]), "reason", "reverted", "", "")
-          ) > 0
+        expr: sum without (instance, pod) (increase(replicator_materialize_errors_total{reason!="event"}[3m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

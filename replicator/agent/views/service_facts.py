@@ -80,6 +80,10 @@ class FactReader:
         for output in outputs:
             yield self._facts(view, output, router.preview(view, output))
 
+    def gaps(self, key: ServiceKey) -> set[Use]:
+        """Return the IP families and ports for which some clients have no endpoint."""
+        return {use for facts in self.read(key) for use in facts.uses - facts.served}
+
     def could_fill_gap(self, key: ServiceKey) -> bool:
         """Whether any pod, even an unready or hidden one, has a port or family that is unserved."""
         hidden = [index.hidden_endpoints(key) for index in self.indexes.values()]

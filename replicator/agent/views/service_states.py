@@ -18,6 +18,7 @@ from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import Survey, failover_obstacle, trace_of
 from replicator.diagnosis.steps import Step, Trace
 from replicator.routing.model import Cause, Output, Reason, RouteOutcome, Summary, VerdictScope
+from replicator.routing.uses import Use
 
 MAX_NAMED = 20
 _ROUTES_PER_STEP = 200
@@ -58,10 +59,15 @@ def _chosen(
 
 
 class ServiceStates:
-    """The worst state of each service. Create one for each scrape."""
+    """The worst state of each service. Create one for each scrape.
 
-    def __init__(self, reader: FactReader) -> None:
+    The scrapes share ``usual_gaps``: the ports and IP families that each service lacked when its
+    routes were last normal. Deleted pods no longer show that they lacked them too.
+    """
+
+    def __init__(self, reader: FactReader, usual_gaps: dict[ServiceKey, set[Use]]) -> None:
         self._reader, self._planner, self._router = reader, reader.planner, reader.planner.router
+        self._usual_gaps = usual_gaps
         self.found: dict[ServiceKey, ServiceState] = {}
 
     def examine(self) -> Iterator[None]:
@@ -76,6 +82,8 @@ class ServiceStates:
                 self._note(key, self._of_route(key, summary))
             if number % _ROUTES_PER_STEP == 0:
                 yield
+        for key in list(filter(self._is_normal, self._usual_gaps)):
+            del self._usual_gaps[key]
         survey, attempt = Survey(self._reader), self._router.defects.attempt
         suspects = {key for key in survey.suspects() if self._needs_trace(key)}
         yield
@@ -113,6 +121,9 @@ class ServiceStates:
         routes = self._router.summaries.get(key, {}).items()
         return [one for out, one in routes if is_written or out in {Output.XDS, Output.DISCOVERY}]
 
+    def _is_normal(self, key: ServiceKey) -> bool:
+        return all(route.outcome is RouteOutcome.NORMAL for route in self._routes(key))
+
     def _of_route(self, key: ServiceKey, route: Summary) -> ServiceState | None:
         if route.outcome is RouteOutcome.NO_ENDPOINTS:
             if has_fault(route):
@@ -141,10 +152,13 @@ class ServiceStates:
 
     def _has_failed_over(self, key: ServiceKey, route: Summary) -> bool:
         """Whether another cluster should be serving too. Without a preference, no route says so."""
-        if route.outcome is not RouteOutcome.NORMAL or route.unfit or route.emptied:
+        here, left = self._router.local_cluster, {*route.unfit, *route.emptied}
+        if route.outcome is not RouteOutcome.NORMAL or left - {here}:
             return True
-        if self._router.local_cluster in route.standby:
+        if route.prefers_remote or here in route.standby:
             return False
+        if left:
+            return True
         local = self._planner.inventory.source.local(key)
         only_has_clients = local.joined and not (local.joined.selects or local.joined.backend)
         return local.export is not None and not only_has_clients
@@ -174,10 +188,15 @@ class ServiceStates:
         step = found.step
         if found.clients and step not in _DECLARED_IN_VAIN and not self._reader.could_fill_gap(key):
             step = Step.PORTS  # A trace names an excluded cluster first, even if it would not help.
-        is_lost = any(self._may_have_lost(key, route, step) for route in self._routes(key))
-        if found.clients and step in _DECLARED_IN_VAIN and not is_lost:
-            return ServiceState.NOT_READY
-        return ServiceState.UNSERVED
+        if not found.clients or step not in _DECLARED_IN_VAIN:
+            return ServiceState.UNSERVED
+        gaps = self._reader.gaps(key)
+        if self._is_normal(key):
+            self._usual_gaps[key] = gaps
+        is_new = not gaps <= self._usual_gaps.get(key, set())
+        if is_new and any(self._may_have_lost(key, route, step) for route in self._routes(key)):
+            return ServiceState.UNSERVED
+        return ServiceState.NOT_READY
 
     def _may_have_lost(self, key: ServiceKey, route: Summary, step: str) -> bool:
         """Whether a failover may have left a port or an IP family behind.

@@ -419,6 +419,19 @@ async def test_a_repeated_write_is_a_revert_only_if_its_owner_was_not_recreated(
         assert server.writer.counters().conflicts == reverts
 
 
+@pytest.mark.parametrize(("subresource", "errors"), [("", {"reverted": 2}), ("status", {})])
+@in_virtual_time
+async def test_a_reverted_write_is_an_error_unless_it_only_set_a_status(subresource, errors):
+    async with serving() as server:
+        for _ in range(3):
+            server.done.clear()
+            manifest = change("west").manifest
+            server.submit("cart", SliceChange(ChangeOp.UPDATE, manifest, subresource=subresource))
+            await server.finish()
+        assert server.writer.counters()[1:] == (errors, 2)
+        assert server.writer.tally == (3, 2)
+
+
 def fail_in(server, namespaces, priority, services=40):
     """Queue services from three source clusters, whose writes are answered with 500."""
     for team, number in product(range(namespaces), range(services)):
