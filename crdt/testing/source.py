@@ -31,7 +31,7 @@ _REQUIRED = inspect.Parameter.empty
 _NOT_FINITE = frozenset({"nan", "inf", "nanj", "infj"})
 """The words in the ``repr`` of a number that Python reads as undefined names."""
 _LOADS = "__import__('pickle').loads"
-_LONGEST = 20_000
+_LONGEST_CALL, _LONGEST_CONTAINER = 20_000, 200_000
 """Shared parts are written at each use, so an expression can grow exponentially with its depth."""
 
 
@@ -129,11 +129,11 @@ def _container(value: Any) -> str | None:  # noqa: ANN401 - any argument
     if type(value).__name__ == "PrettyIter":  # from `st.iterables`; a run has exhausted it
         return f"iter({_nested(value._values)})"  # noqa: SLF001 - it has no public form
     write = writers.get(type(value))
-    return _bounded(write()) if write else None
+    return _bounded(write(), _LONGEST_CONTAINER) if write else None
 
 
-def _bounded(text: str) -> str:
-    if len(text) > _LONGEST:
+def _bounded(text: str, limit: int) -> str:
+    if len(text) > limit:
         raise RecursionError
     return text
 
@@ -168,7 +168,8 @@ def _constructor_call(value: object) -> str | None:
     if fingerprint(again) != fingerprint(value) and again != value:
         return None
     keywords = (f"{name}={text}" for name, text in texts.items() if text is not None)
-    return _bounded(f"{_name(kind)}({', '.join((*map(_nested, positional), *keywords))})")
+    arguments = ", ".join((*map(_nested, positional), *keywords))
+    return _bounded(f"{_name(kind)}({arguments})", _LONGEST_CALL)
 
 
 def _hidden_defaults(value: object) -> dict[str, object]:

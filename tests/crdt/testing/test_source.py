@@ -254,3 +254,8 @@ def test_the_replay_line_recreates_hidden_fields_that_share_dataclasses():
         head = Traced(number, (head, head))
     left, right = replayed(head).context
     assert left is right
+
+
+def test_a_long_text_beside_a_value_that_cannot_be_pickled_is_written_out():
+    local = Enum("Level", "LOW")
+    assert replayed(("x" * 30_000, local.LOW)) == ("x" * 30_000, Level.LOW)
