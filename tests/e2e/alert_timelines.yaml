@@ -299,6 +299,25 @@ tests:
           - {labels: '{outcome="no_endpoints"}', value: 1}
           - {labels: '{outcome="last_resort"}', value: 1}
 
+  - name: an older cluster also pages if only the cluster's name distinguishes its series
+    interval: 1m
+    input_series:
+      - series: replicator_service_state{local_cluster="east",state="unserved",name="shop/pay"}
+        values: 1 1
+      - series: replicator_service_state{local_cluster="east",state="last_resort",name="shop/db"}
+        values: 1 1
+      - series: replicator_routed_services{local_cluster="west",outcome="no_endpoints",fault="true"}
+        values: 1 1
+      - series: replicator_routed_services{local_cluster="west",outcome="last_resort",fault="true"}
+        values: 1 1
+    alert_rule_test: []
+    promql_expr_test:
+      - expr: count by (local_cluster) (ALERTS{alertstate="firing",fault="true"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{local_cluster="east"}', value: 2}
+          - {labels: '{local_cluster="west"}', value: 2}
+
   - name: an agent of 1.12, which names no service, still pages
     interval: 1m
     input_series:

@@ -423,3 +423,38 @@ async def test_service_that_prefers_remote_pods_does_not_page_for_its_local_stan
     loss(world)
     await world.clock.sleep(15)
     assert (world.works("cart"), await states(world)) == (True, {("unproven", "shop/cart"): 1})
+
+
+@on_clusters(2)
+async def test_port_that_was_served_only_during_a_failover_pages_when_it_is_lost(world):
+    world.deploy("cart", {HOME: 2, "c1": 2}, {"min-ready": "2"})
+    ports = world.stores[HOME].get("Service", NAMESPACE, "cart")["spec"]["ports"]
+    declare_admin_port(world, HOME)
+    await world.begin()
+    assert await states(world) == {("not_ready", "shop/cart"): 1}
+    world.scale(HOME, "cart", 1)
+    change_spec(world, ports=ports)
+    declare_admin_port(world, HOME, 9090)
+    await world.clock.sleep(15)
+    assert await states(world) == {}
+    world.scale(HOME, "cart", 0)
+    await world.clock.sleep(15)
+    assert await states(world) == {("unserved", "shop/cart"): 1}
+
+
+@pytest.mark.slow
+@on_clusters(2)
+async def test_port_that_is_lost_just_before_a_scrape_in_a_mass_failover_pages(world):
+    services = [*(f"a{number}" for number in range(300)), "cart"]
+    for service in services:
+        world.deploy(service, {HOME: 1, "c1": 1})
+    ports = world.stores[HOME].get("Service", NAMESPACE, "cart")["spec"]["ports"]
+    change_spec(world, ports=[*ports, {"name": "unused", "port": 82, "targetPort": "unused"}])
+    declare_admin_port(world, HOME, 9090)
+    await world.begin()
+    for service in services:
+        world.scale(HOME, service, 0)
+    await world.clock.sleep(0.1)
+    assert await states(world) == {("not_ready", "shop/cart"): 1}, "its route is not yet updated"
+    await world.clock.sleep(30)
+    assert await states(world) == {("unserved", "shop/cart"): 1}

@@ -87,11 +87,13 @@ groups:
           summary: Probes cannot reach zone {{ $labels.zone }} of cluster {{ $labels.cluster }}; traffic avoids it where possible.
           command: replicator doctor
       # In these two rules, the second term covers the agents before 1.13, which name no service.
+      # Its `unless` avoids a second alert from a newer agent whose target lacks the cluster's labels.
       - alert: ReplicatorServicesOnLastResort
         expr: >-
           sum without (name, state) (max without (instance, pod) (replicator_service_state{state="last_resort"}))
           or max without (instance, pod, outcome, fault) (
-          replicator_routed_services{outcome="last_resort",fault="true"} > 0
+          replicator_routed_services{outcome="last_resort",fault="true",local_cluster!=""} > 0
+          or replicator_routed_services{outcome="last_resort",fault="true"} > 0
           unless ignoring (clusterset, local_cluster, outcome, fault, state, name) replicator_service_state{state="last_resort"}
           )
         for: 1m
@@ -107,7 +109,8 @@ groups:
         expr: >-
           sum without (name, state) (max without (instance, pod) (replicator_service_state{state="unserved"}))
           or max without (instance, pod, outcome, fault) (
-          replicator_routed_services{outcome="no_endpoints",fault="true"} > 0
+          replicator_routed_services{outcome="no_endpoints",fault="true",local_cluster!=""} > 0
+          or replicator_routed_services{outcome="no_endpoints",fault="true"} > 0
           unless ignoring (clusterset, local_cluster, outcome, fault, state, name) replicator_service_state{state="unserved"}
           )
         for: 1m

@@ -31,7 +31,7 @@ from replicator.probing.groups import ServicePort
 from replicator.probing.prober import Prober
 from replicator.probing.refusals import refusing_ports
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
-from replicator.routing.model import DataPath, Output, Reachability
+from replicator.routing.model import DataPath, Output, Reachability, RouteOutcome
 from replicator.routing.reasons import UNREACHABLE_REASONS
 from replicator.routing.uses import ANY_USE, Use, served_uses
 
@@ -83,6 +83,12 @@ class FactReader:
     def gaps(self, key: ServiceKey) -> set[Use]:
         """Return the IP families and ports for which some clients have no endpoint."""
         return {use for facts in self.read(key) for use in facts.uses - facts.served}
+
+    def would_route_normally(self, key: ServiceKey) -> bool:
+        """Whether the present inputs cause no failover. Recorded routes may lag behind them."""
+        view, router = self._inventory.read(key), self.planner.router
+        routes = (router.preview(view, output).route for output in router.outputs(view))
+        return all(route.summary.outcome is RouteOutcome.NORMAL for route in routes)
 
     def could_fill_gap(self, key: ServiceKey) -> bool:
         """Whether any pod, even an unready or hidden one, has a port or family that is unserved."""

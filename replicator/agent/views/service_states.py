@@ -82,8 +82,7 @@ class ServiceStates:
                 self._note(key, self._of_route(key, summary))
             if number % _ROUTES_PER_STEP == 0:
                 yield
-        for key in list(filter(self._is_normal, self._usual_gaps)):
-            del self._usual_gaps[key]
+        yield from self._forget_filled_gaps()
         survey, attempt = Survey(self._reader), self._router.defects.attempt
         suspects = {key for key in survey.suspects() if self._needs_trace(key)}
         yield
@@ -99,6 +98,15 @@ class ServiceStates:
             found = attempt("tracing a failover", key, obstacle)
             if found and not found.clients:
                 self._note(key, ServiceState.NO_BACKUP)
+            yield
+
+    def _forget_filled_gaps(self) -> Iterator[None]:
+        """Keep the gaps that outlast a failover. The traces note those of normal routes anew."""
+        for key in list(filter(self._is_normal, self._usual_gaps)):
+            del self._usual_gaps[key]
+        for key, usual in list(self._usual_gaps.items()):
+            gaps = self._router.defects.attempt("tracing", key, partial(self._reader.gaps, key))
+            usual.intersection_update(gaps or ())
             yield
 
     def series(self) -> Iterator[tuple[str, str, int]]:
@@ -191,7 +199,7 @@ class ServiceStates:
         if not found.clients or step not in _DECLARED_IN_VAIN:
             return ServiceState.UNSERVED
         gaps = self._reader.gaps(key)
-        if self._is_normal(key):
+        if self._is_normal(key) and self._reader.would_route_normally(key):
             self._usual_gaps[key] = gaps
         is_new = not gaps <= self._usual_gaps.get(key, set())
         if is_new and any(self._may_have_lost(key, route, step) for route in self._routes(key)):
