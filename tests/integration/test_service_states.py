@@ -393,13 +393,15 @@ async def test_port_that_deleted_pods_had_pages_beside_many_unused_ports(world):
     assert await states_after_deleting(world, HOME) == {("unserved", "shop/cart"): 1}
 
 
+@pytest.mark.parametrize("pods", [2, 1], ids=["normal route", "during a failover"])
 @on_clusters(2)
-async def test_port_that_the_pods_gained_before_their_deletion_pages(world):
-    world.deploy("cart", {HOME: 2, "c1": 2})
+async def test_port_that_the_pods_gained_before_their_deletion_pages(world, pods):
+    world.deploy("cart", {HOME: 2, "c1": 2}, {"min-ready": "2"} if pods == 1 else {})
     ports = world.stores[HOME].get("Service", NAMESPACE, "cart")["spec"]["ports"]
     declare_admin_port(world, HOME)
     await world.begin()
     assert await states(world) == {("not_ready", "shop/cart"): 1}
+    world.scale(HOME, "cart", pods)
     change_spec(world, ports=ports)
     declare_admin_port(world, HOME, 9090)
     await world.clock.sleep(15)
@@ -423,23 +425,6 @@ async def test_service_that_prefers_remote_pods_does_not_page_for_its_local_stan
     loss(world)
     await world.clock.sleep(15)
     assert (world.works("cart"), await states(world)) == (True, {("unproven", "shop/cart"): 1})
-
-
-@on_clusters(2)
-async def test_port_that_was_served_only_during_a_failover_pages_when_it_is_lost(world):
-    world.deploy("cart", {HOME: 2, "c1": 2}, {"min-ready": "2"})
-    ports = world.stores[HOME].get("Service", NAMESPACE, "cart")["spec"]["ports"]
-    declare_admin_port(world, HOME)
-    await world.begin()
-    assert await states(world) == {("not_ready", "shop/cart"): 1}
-    world.scale(HOME, "cart", 1)
-    change_spec(world, ports=ports)
-    declare_admin_port(world, HOME, 9090)
-    await world.clock.sleep(15)
-    assert await states(world) == {}
-    world.scale(HOME, "cart", 0)
-    await world.clock.sleep(15)
-    assert await states(world) == {("unserved", "shop/cart"): 1}
 
 
 @pytest.mark.slow

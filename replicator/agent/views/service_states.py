@@ -101,7 +101,10 @@ class ServiceStates:
             yield
 
     def _forget_filled_gaps(self) -> Iterator[None]:
-        """Keep the gaps that outlast a failover. The traces note those of normal routes anew."""
+        """Remove the ports and IP families that are served again.
+
+        A service with normal routes loses its whole entry, which its trace then records again.
+        """
         for key in list(filter(self._is_normal, self._usual_gaps)):
             del self._usual_gaps[key]
         for key, usual in list(self._usual_gaps.items()):
