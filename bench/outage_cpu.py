@@ -71,17 +71,18 @@ class CpuTimes:
 
     def sample(self) -> None:
         """Read the current times."""
+        began = time.monotonic()
         used = {
             role: sum(_seconds_of(role, pid) for pid in pids)
             for role, pids in self._processes.items()
         }
-        self._samples.append((time.monotonic(), used | {"machine": _busy_seconds()}))
+        self._samples.append((began, used | {"machine": _busy_seconds()}))
 
     def between(self, start: float, end: float) -> dict[str, float]:
         """Return the seconds used between the first samples after two monotonic times."""
+        samples = sorted(self._samples, key=lambda one: one[0])  # Threads append out of order.
         before, after = (
-            self._samples[bisect_left(self._samples, at, key=lambda one: one[0])][1]
-            for at in (start, end)
+            samples[bisect_left(samples, at, key=lambda one: one[0])][1] for at in (start, end)
         )
         return {role: round(after[role] - before[role], 2) for role in after}
 

@@ -8,8 +8,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from bench import outage_floor, render
-from bench.outage_cpu import sampling
+from bench import outage_cpu, outage_floor, render
+from bench.outage_cpu import CpuTimes, sampling
 from bench.outage_floor import verdict_in
 from bench.outage_floor_report import cells
 from bench.results import RECORDED, Results
@@ -52,6 +52,21 @@ def test_the_verdict_is_the_first_on_the_dark_cluster_after_the_fault():
 def test_a_log_without_a_verdict_aborts_the_run():
     with pytest.raises(AssertionError, match="no verdict on north"):
         verdict_in(LOG[:-1], "north", BEGAN)
+
+
+def test_a_cpu_sample_that_is_stored_late_counts_for_the_time_at_which_it_began(monkeypatch):
+    cpu, readings = CpuTimes({}), iter([0, 1, 5])
+
+    def busy_seconds():
+        if (reading := next(readings)) == 1:
+            cpu.sample()  # Another thread overtakes this sample.
+        return reading
+
+    monkeypatch.setattr(outage_cpu, "time", MagicMock(monotonic=iter([10, 11, 12]).__next__))
+    monkeypatch.setattr(outage_cpu, "_busy_seconds", busy_seconds)
+    cpu.sample()
+    cpu.sample()
+    assert [cpu.between(10, end) for end in (11, 12)] == [{"machine": 1}, {"machine": 5}]
 
 
 @pytest.mark.linux("/proc")
