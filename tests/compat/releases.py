@@ -15,6 +15,7 @@ COMMITS = {
     "1.10": "d968945b",
     "1.11": "5d123d34",
     "1.12": "b2f55f7c",
+    "1.13": "f4fd85d4",
 }
 """The commit of each version, oldest first."""
 RELEASES = tuple(COMMITS.values())
