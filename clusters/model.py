@@ -126,7 +126,10 @@ class TurnedOff(Endpoint):
 
 @immutable
 class Omitted(TurnedOff):
-    """A turned-off endpoint that a slice records in an annotation instead of listing it."""
+    """An endpoint that a slice records in an annotation instead of listing it.
+
+    Its cluster may have published it as neither ready nor serving.
+    """
 
 
 @immutable
@@ -153,9 +156,11 @@ def as_fallback(endpoint: Endpoint) -> Endpoint:
     return Fallback(address, ports, False, False, *rest, (ready, serving))  # type: ignore[call-arg]  # noqa: FBT003 - unpacked fields, in order
 
 
-def omitted(endpoint: TurnedOff) -> Omitted:
+def omitted(endpoint: Endpoint) -> Omitted:
     """Return ``endpoint`` in a form that consumers do not see."""
-    return Omitted(*_values(endpoint), endpoint.published)  # type: ignore[call-arg]  # mypy miscounts unpacked fields
+    address, ports, ready, serving, *rest = _values(endpoint)
+    published = endpoint.published if isinstance(endpoint, TurnedOff) else (ready, serving)
+    return Omitted(address, ports, False, False, *rest, published)  # type: ignore[call-arg]  # noqa: FBT003 - unpacked fields, in order
 
 
 Census = Mapping[tuple[PortSet, str, bool], int]
@@ -204,7 +209,8 @@ class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need
         views["_edit"] = self._version, difference(removed, added, _ADDRESS)
         if "census" in vars(self):
             views["census"] = Counter(self.census) + _census(added) - _census(removed)
-        for name, convert in (("off", turned_off), ("fallback", as_fallback)):
+        conversions = {"off": turned_off, "fallback": as_fallback, "unlisted": omitted}
+        for name, convert in conversions.items():
             if name in vars(self):
                 views[name] = vars(self)[name].edited([(at, e and convert(e)) for at, e in edits])
         return after
@@ -230,6 +236,11 @@ class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need
     def fallback(self) -> Endpoints:
         """These endpoints, all turned off, with the ready ones as a fallback."""
         return Endpoints(map(as_fallback, self))
+
+    @cached_property
+    def unlisted(self) -> Endpoints:
+        """These endpoints, all omitted from the lists that consumers read."""
+        return Endpoints(map(omitted, self))
 
     @cached_property
     def census(self) -> Census:

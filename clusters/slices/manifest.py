@@ -209,6 +209,7 @@ def _unit(
 ) -> Unit:
     """Build one entry for endpoints that differ from ``first`` only in address."""
     hostname = first.hostname
+    is_rerouted = isinstance(first, TurnedOff) and any(first.published)
     has_target = local and not isinstance(first, Omitted | Fallback)
     return Unit(
         addresses,
@@ -217,7 +218,7 @@ def _unit(
         first.terminating,
         hostname if hostnames and hostname and is_dns_label(hostname) else None,
         first.pod,
-        published=first.published if isinstance(first, TurnedOff) else None,
+        published=first.published if is_rerouted else None,
         omitted=isinstance(first, Omitted),
         fallback=isinstance(first, Fallback),
         zone=first.zone,
@@ -269,9 +270,9 @@ class Desired:
         off = {unit.addresses[0]: unit.published for unit in self.units if unit.published}
         if off:
             found[ANNOTATION_PUBLISHED] = published.encode(off)
-            if omitted := [unit for unit in self.units if unit.omitted or unit.fallback]:
-                entries = [unit.manifest() for unit in sorted(omitted, key=ORDER)]
-                found[ANNOTATION_OMITTED] = compact_json(entries)
+        if omitted := [unit for unit in self.units if unit.omitted or unit.fallback]:
+            entries = [unit.manifest() for unit in sorted(omitted, key=ORDER)]
+            found[ANNOTATION_OMITTED] = compact_json(entries)
         zones = {unit.addresses[0]: unit.zone for unit in self.units if unit.zone}
         if with_zones and (text := published.encode_zones(zones)):
             found[ANNOTATION_ZONES] = text

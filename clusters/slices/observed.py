@@ -185,7 +185,7 @@ def as_written(manifest: Manifest, written: Manifest, desired: Desired) -> Obser
     """Return :func:`observe`'s result cheaply if the slice matches ``written``, else None."""
     units = tuple(sorted(desired.units, key=ORDER))
     pods = ANNOTATION_PODS in written["metadata"]["annotations"] or not any(map(_POD, units))
-    if not pods or manifest.get("endpoints") != written["endpoints"]:
+    if not pods or (manifest.get("endpoints") or []) != written["endpoints"]:
         return None
     found = replace(observe({**manifest, "endpoints": []}), manifest=manifest, units=units)
     return found if found.in_sync_with(desired) else None

@@ -44,6 +44,8 @@ from clusters.slices.plan_cache import PlanCache, Settled
 _OPS = tuple(ChangeOp)
 ENDPOINTS, MOST_ENDPOINTS = 100, 1000
 """Endpoints per slice: the Kubernetes default, and the API server's maximum."""
+MOST_OMITTED = 250
+"""Addresses that one slice records in annotations, for all of which Kubernetes allows 256 KiB."""
 MOST_PORT_SETS = 100
 """The maximum number of port sets written per service and cluster; the first in sort order win.
 
@@ -75,9 +77,22 @@ class _Slot:
     shard: int
     observed: Observed | None
     units: list[Unit] = field(default_factory=list)
+    omitted: int = 0
+    """The number of addresses in the omitted ``units``."""
     dirty: bool = False
     settled: bool = False
     """True if the slice is in sync and received no new endpoint."""
+
+    def has_room_for(self, unit: Unit, limit: int) -> bool:
+        """Whether the slice can take another entry, if it may have ``limit`` of them."""
+        if len(self.units) >= limit:
+            return False
+        return not unit.omitted or self.omitted + len(unit.addresses) <= MOST_OMITTED
+
+    def add(self, unit: Unit) -> None:
+        self.units.append(unit)
+        if unit.omitted:
+            self.omitted += len(unit.addresses)
 
 
 @immutable
@@ -299,10 +314,10 @@ def _pack(group: _Group, limit: int) -> list[_Slot]:
     for unit in group.units:
         home = holder.get(unit.addresses[0])
         home = home or next(filter(None, map(holder.get, unit.addresses)), None)
-        if home is None or len(home.units) >= limit:
-            unassigned.append(unit)
+        if home is not None and home.has_room_for(unit, limit):
+            home.add(unit)
         else:
-            home.units.append(unit)
+            unassigned.append(unit)
     if not group.deletable:
         _keep_all(group, slots)
     if not unassigned:
@@ -311,7 +326,9 @@ def _pack(group: _Group, limit: int) -> list[_Slot]:
         slot.dirty = slot.observed is not None and not slot.observed.holds_exactly(slot.units)
     for shard, one in group.settled.items():
         if len(one.units) < limit:
-            slots[shard] = _Slot(shard, one.observed, [*one.units], settled=True)
+            slots[shard] = _Slot(shard, one.observed, settled=True)
+            for unit in one.units:
+                slots[shard].add(unit)
     _assign(unassigned, slots, group.taken.union(group.settled), limit)
     return [slots[shard] for shard in sorted(slots)]
 
@@ -323,7 +340,8 @@ def _keep_all(group: _Group, slots: Mapping[int, _Slot]) -> None:
         assert slot.observed is not None  # noqa: S101 - no new slot has been added yet
         for unit in slot.observed.units:
             kept = tuple(address for address in unit.addresses if address not in wanted)
-            slot.units += [replace(unit, addresses=kept)] if kept else []
+            if kept:
+                slot.add(replace(unit, addresses=kept))
 
 
 def _assign(
@@ -333,11 +351,11 @@ def _assign(
     open_slots = sorted(slots.values(), key=lambda slot: (not slot.dirty, slot.shard), reverse=True)
     unused = (shard for shard in count() if shard not in slots and shard not in taken)
     for unit in unassigned:
-        while open_slots and len(open_slots[-1].units) >= limit:
+        while open_slots and not open_slots[-1].has_room_for(unit, limit):
             open_slots.pop()
         if not open_slots:
             shard = next(unused)
             slots[shard] = _Slot(shard, None, dirty=True)
             open_slots.append(slots[shard])
-        open_slots[-1].units.append(unit)
+        open_slots[-1].add(unit)
         open_slots[-1].settled = False

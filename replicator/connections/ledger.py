@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from clusters.defects import Guard
 from clusters.fairness import in_turns
 from clusters.model import Frontend, ServiceKey
-from clusters.reading.pod_addresses import entries_of
+from clusters.slices.observed import recorded_addresses
 from replicator.connections import direct, reweighting
 from replicator.connections.backends import Decided, decide, outlets
 from replicator.connections.moves import Moves
@@ -170,7 +170,7 @@ class Ledger:
             self._unreviewed.discard(key)
         with Guard():
             for manifest in self._router.inventory.owned(key):
-                kept.update(address for address, _ in entries_of(manifest))
+                kept.update(recorded_addresses(manifest))
                 self._unreviewed.discard(key)
         self._kept[key] = {direct.ANY_PORT: kept}
 

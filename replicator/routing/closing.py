@@ -140,11 +140,11 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
 def _may_switch_family(
     inputs: Inputs, part: ClusterRoute, endpoint: Endpoint, rule: Closing | Stay
 ) -> bool:
-    """Whether a headless Service's own IP family replaces an endpoint of the one that it lacks.
+    """Whether a Service's own IP family replaces an endpoint of the one that it lacks.
 
     The family alone is no reason to close a connection to a cluster in use.
     """
-    if not inputs.headless or not inputs.families or endpoint.family in inputs.families:
+    if inputs.mixes_families or not inputs.families or endpoint.family in inputs.families:
         return False
     return part.state is not State.ACTIVE or (isinstance(rule, Closing) and rule.outage)
 

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter
 
-from clusters.model import Endpoint, Endpoints, LocalService
+from clusters.model import Endpoint, Endpoints, LocalService, Omitted
 from clusters.names import is_dns_label
 from clusters.policy import wants_hostnames
 from replicator.routing.model import (
@@ -177,10 +177,16 @@ def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
     count = len(names.intersection(one.hostname for one in part.published if one.ready))
     if not _may_stay(inputs, name):
         return replace(part, members=count)
+
+    def stays(published: Endpoint, routed: Endpoint) -> bool:
+        """An unready member has no name in DNS, so it gives no reason to list a forbidden pod."""
+        is_member = published.hostname in names
+        return is_member and (published.ready or not isinstance(routed, Omitted))
+
     endpoints = part.endpoints
     if endpoints is not part.published:
         pairs = zip(part.published, endpoints, strict=True)
-        endpoints = Endpoints(own if own.hostname in names else routed for own, routed in pairs)
+        endpoints = Endpoints(own if stays(own, routed) else routed for own, routed in pairs)
     return replace(part, endpoints=endpoints, members=count, keeps_members=count > 0)
 
 

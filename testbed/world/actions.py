@@ -37,6 +37,7 @@ _DRAIN_OPTIONS = {
     "close": {"close-connections": "2s"},
     "evacuate": {"evacuate": "evacuated"},
     "last": {"drain": "drained-last"},
+    "last-close": {"drain": "drained-last", "close-connections": "2s"},
 }
 
 
@@ -213,9 +214,11 @@ class Actions:
     # Operators and agents
 
     async def drain(self, cluster: Cluster, service: str, option: str, seconds: str) -> None:
-        """Drain one service or ``all``: ``plain``, or with ``close``, ``evacuate`` or ``last``."""
+        """Drain one service or ``all``: ``plain``, or with another of ``_DRAIN_OPTIONS``."""
         settings = {"drain": "drained"} | _DRAIN_OPTIONS[option]
-        with self._episode("close" if option == "close" else "drain", cluster, service):
+        kind = "close" if "close-connections" in settings else "drain"
+        with self._episode(kind, cluster, service) as episode:
+            episode.is_last = settings["drain"] == "drained-last"
             await self._decide(cluster, service, settings, seconds, {"drain": "undrained"})
 
     async def weight(self, cluster: Cluster, service: str, percent: str, seconds: str) -> None:
@@ -317,10 +320,10 @@ class Actions:
     @contextmanager
     def _episode(
         self, kind: str, cluster: Cluster, service: str = "all", setting: str = ""
-    ) -> Iterator[None]:
+    ) -> Iterator[Episode]:
         episode = Episode(kind, cluster.name, self._clock.now, service, setting=setting)
         self._world.episodes.append(episode)
-        yield
+        yield episode
         episode.ended_at = self._clock.now
 
     # The pod network

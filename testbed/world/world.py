@@ -26,6 +26,8 @@ class Episode:
     ended_at: float = inf
     setting: str = ""
     """A weight's percentage, or the status code with which one object is rejected."""
+    is_last: bool = False
+    """A drain also takes a service's last endpoints."""
 
 
 class World(Infrastructure):

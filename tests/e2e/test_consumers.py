@@ -10,8 +10,9 @@ import sys
 import pytest
 
 from testbed.agent_programs import ROOT
+from testbed.envoy import envoy
 from testbed.kube import tools
-from testbed.kube.crds import multicluster_crds
+from testbed.kube.crds import gateway_crds, multicluster_crds
 
 from .consumers import INSIDE, OLD_CRDS, POD_RANGES
 
@@ -26,6 +27,8 @@ def test_the_consumer_tests_pass_in_an_isolated_namespace(tmp_path, marks):
     tools.haproxy()
     tools.coredns()
     tools.kubectl()
+    envoy()
+    gateway_crds()
     multicluster_crds(OLD_CRDS)
     resolver = tmp_path / "resolv.conf"
     resolver.write_text("nameserver 127.0.0.1\n")

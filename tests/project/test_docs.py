@@ -119,3 +119,10 @@ def test_correctness_properties_are_numbered_consecutively():
     found = [name for name in identifiers(REQUIREMENTS) if re.fullmatch(r"P\d+", name)]
     assert found
     assert found == [f"P{number}" for number in range(1, len(found) + 1)]
+
+
+@pytest.mark.parametrize("example", ["httproute.yaml", "envoy-gateway.yaml"])
+def test_the_gateway_guide_shows_the_manifests_that_the_tests_apply(example):
+    guide = (ROOT / "docs/guides/ingress.md").read_text()
+    shown = map(yaml.safe_load, re.findall(r"```yaml\n(.*?)```", guide, re.DOTALL))
+    assert yaml.safe_load((ROOT / "examples/ingress" / example).read_text()) in shown

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from clusters.clock import Clock
 from clusters.model import Endpoint, ExportValidity, ServiceKey
 from clusters.names import source_cluster_of
+from clusters.slices.observed import observe
 from clusters.slices.plan import MOST_PORT_SETS
 from crdt import Stamp, Version
 from replicator.agent.failover import ProbeSettings
@@ -66,6 +67,8 @@ class Written(NamedTuple):
     version: str
     ready: bool
     serving: bool
+    listed: bool
+    """False if the slice has the address only in an annotation, where consumers do not see it."""
 
 
 _Places = dict[tuple[str, str], list[Written]]
@@ -327,12 +330,11 @@ class Explanations:
             if manifest["kind"] != "EndpointSlice" or origin is None:
                 continue
             name = f"EndpointSlice {metadata['namespace']}/{metadata['name']}"
-            for entry in manifest.get("endpoints") or ():
-                conditions = entry.get("conditions") or {}
-                ready, serving = conditions.get("ready") is not False, conditions.get("serving")
-                version = str(metadata.get("resourceVersion", ""))
-                place = Written(name, version, ready, ready or serving is True)
-                for address in entry["addresses"]:
+            version = str(metadata.get("resourceVersion", ""))
+            for unit in observe(manifest).units:
+                serving = unit.ready or unit.serving or unit.fallback
+                place = Written(name, version, unit.ready, serving, listed=not unit.omitted)
+                for address in unit.addresses:
                     found.setdefault((origin, address), []).append(place)
         return found
 
@@ -350,7 +352,10 @@ class Explanations:
             ready = "ready" if place.ready else "not ready"
             if endpoint.ready and place.serving and not place.ready:
                 ready = "a fallback (serving and terminating, but not ready)"
-            yield f"Here it {is_written} written as {ready} in {place.object}{version}."
+            if place.listed:
+                yield f"Here it {is_written} written as {ready} in {place.object}{version}."
+            else:
+                yield f"Here it {is_written} left out of the endpoints of {place.object}{version}."
         if why is not None:
             prefix = "Not ready here because" if written and endpoint.ready else "Not written here:"
             yield f"{prefix} {why}."

@@ -156,8 +156,7 @@ class ServiceRoutes:
                 return verdict
             if part.state is not State.ACTIVE:
                 return self._reason(cluster, part.reason)
-            is_headless = any(inputs.headless for inputs in self._inputs.values())
-            if endpoint is not None and is_headless and self.lacks_family(endpoint.address):
+            if endpoint is not None and self.lacks_family(endpoint.address):
                 return LACKS_FAMILY
             if part.weight < FULL_WEIGHT:
                 return self._weight(cluster, part.weight)

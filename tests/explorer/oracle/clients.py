@@ -8,6 +8,7 @@ from tests.explorer.oracle.goodput import Goodput
 from tests.explorer.oracle.harmless import Harmless
 from tests.explorer.oracle.impairments import Impairments
 from tests.explorer.oracle.isolated import Isolated
+from tests.explorer.oracle.listed import Listed
 from tests.explorer.oracle.outages import Outages
 from tests.explorer.oracle.policy import Policy
 from tests.explorer.oracle.proofs import Proofs
@@ -39,6 +40,7 @@ class ClientOracle:
             self._isolated,
             *([self._connections] if world.schedule.node_agents else ()),
             Policy(truth, outages, suspicions, report_here),
+            Listed(truth, report_here),
             Gauge(truth, report_here),
             *(Goodput(truth, outages, impairments, one, report_here, excused) for one in loaded),
         )

@@ -205,6 +205,12 @@ class Truth:
             return None
         return int(decision.setting or 0)
 
+    def is_drained_last(self, cluster, service):
+        """Whether it is plain that a drain with ``--last`` rules a remote cluster out."""
+        drains = self.world.episodes_of(cluster, "drain", "close", service=service)
+        is_last = any(drain.is_last and drain.ended_at == inf for drain in drains)
+        return is_last and self.share(cluster, service) == 0
+
     def changed_at(self, service):
         """Return the time of the last operation on a service or decision about it, anywhere."""
         times = []

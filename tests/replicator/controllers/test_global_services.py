@@ -134,7 +134,7 @@ async def test_remote_endpoints_are_attached_without_the_mcs_crds() -> None:
     async with importing_cluster(cart(affinity="none"), "10.1.0.1") as here:
         here.view = {"mesa": [Endpoint("10.2.0.1", (HTTP,)), Endpoint("fd00::2", (HTTP,))]}
         assert await here.reconcile_twice() == ["POST", "POST"]
-        assert here.ready() == {"10.2.0.1": True, "fd00::2": True}
+        assert here.ready() == {"10.2.0.1": True, "fd00::2": False}
         for one in here.joined():
             assert one["metadata"]["labels"] == {
                 "kubernetes.io/service-name": "cart",

@@ -1,4 +1,4 @@
-"""A headless IPv4 Service uses the IPv6 addresses of remote pods only as a last resort."""
+"""An IPv4 Service uses the IPv6 addresses of remote pods only as a last resort."""
 
 from dataclasses import replace
 
@@ -47,8 +47,9 @@ def test_ipv6_is_ready_only_if_no_ipv4_endpoint_is_expected_to_answer(conditions
     assert ready_ipv6(service(["fd10:3::1"], **conditions)) == expected
 
 
-def test_a_service_with_a_cluster_ip_keeps_the_other_family_ready():
-    assert ready_ipv6(replace(service(["fd10:3::1"]), headless=False)) == {"west", "north"}
+def test_a_service_with_a_cluster_ip_uses_the_other_family_only_as_a_last_resort():
+    assert ready_ipv6(replace(service(["fd10:3::1"]), headless=False)) == set()
+    assert ready_ipv6(replace(service(["fd10:3::1"], west=DOWN), headless=False)) == {"north"}
 
 
 @pytest.mark.parametrize(
@@ -57,4 +58,13 @@ def test_a_service_with_a_cluster_ip_keeps_the_other_family_ready():
 )
 def test_an_ipv6_connection_is_closed_in_an_outage_or_drain_and_not_otherwise(west, expected):
     verdicts = decide(service(["10.3.0.1", "fd10:3::1"], west=west))
+    assert verdicts["west"][Backend(WEST[1], HTTP)] == expected
+
+
+@pytest.mark.parametrize(
+    ("west", "expected"),
+    [(Condition(), Stay.NO_ALTERNATIVE), (DOWN, Closing(0, outage=True)), (DRAINED, Closing(30))],
+)
+def test_a_gateways_ipv6_connection_is_closed_as_that_of_a_headless_client(west, expected):
+    verdicts = decide(replace(service(["10.3.0.1", "fd10:3::1"], west=west), headless=False))
     assert verdicts["west"][Backend(WEST[1], HTTP)] == expected
