@@ -209,7 +209,7 @@ def _unit(
 ) -> Unit:
     """Build one entry for endpoints that differ from ``first`` only in address."""
     hostname = first.hostname
-    is_rerouted = isinstance(first, TurnedOff) and any(first.published)
+    conditions = first.published if isinstance(first, TurnedOff) else (False, False)
     has_target = local and not isinstance(first, Omitted | Fallback)
     return Unit(
         addresses,
@@ -218,7 +218,7 @@ def _unit(
         first.terminating,
         hostname if hostnames and hostname and is_dns_label(hostname) else None,
         first.pod,
-        published=first.published if is_rerouted else None,
+        published=conditions if any(conditions) else None,
         omitted=isinstance(first, Omitted),
         fallback=isinstance(first, Fallback),
         zone=first.zone,

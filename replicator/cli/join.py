@@ -80,7 +80,7 @@ def join(
     """Store each cluster's certificate in a Secret and print the Helm install commands.
 
     Stores nothing if two contexts lead to the same cluster, or if a context leads to the cluster
-    of another member.
+    of another member or clusterset.
 
     Warns if a certificate is out of date, or if addresses that one cluster advertises overlap with
     those of another.

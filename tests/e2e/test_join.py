@@ -17,6 +17,7 @@ from tests.support.kubeconfigs import named_default
 
 from .chart import objects, only, render
 from .kubectl import kubectl
+from .tunnel import tunnel_to
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
 slow = pytest.mark.slow
@@ -25,11 +26,11 @@ slow = pytest.mark.slow
 class Clusterset:
     """The directory from ``init``, and the contexts east and west."""
 
-    def __init__(self, capsys, folder, namespace):
+    def __init__(self, capsys, folder, namespace, options=("--clusterset=prod",)):
         self.capsys, self.namespace = capsys, namespace
         self.mesh, self.kubeconfig = folder / "mesh", folder / "kubeconfig"
         members = "--cluster=east=127.0.0.1:1", "--cluster=west=127.0.0.1:2"
-        assert run(capsys, "init", self.mesh, "--clusterset=prod", *members).status == 0
+        assert run(capsys, "init", self.mesh, *options, *members).status == 0
 
     def join(self, *contexts):
         options = (f"--context={one}" for one in contexts)
@@ -52,9 +53,16 @@ class Clusterset:
         folders = {one.read_bytes(): one.parent.name for one in self.mesh.glob("*/tls.crt")}
         return folders[b64decode(json.loads(text)["data"]["tls.crt"])]
 
-    def configure(self, context, cluster):
+    def other(self, *options):
+        """Return a second directory from ``init``, whose members have the same contexts."""
+        other = Clusterset(self.capsys, self.mesh.parent / "other", self.namespace, options)
+        other.kubeconfig = self.kubeconfig
+        return other
+
+    def configure(self, context, cluster, *settings):
         """Apply the chart's ConfigMap, as ``helm upgrade --install`` does."""
-        found = objects(render(f"config.cluster={cluster}", "--namespace", self.namespace))
+        values = ",".join([f"config.cluster={cluster}", *settings])
+        found = objects(render(values, "--namespace", self.namespace))
         config = only("ConfigMap", [one for one in found if "agent.yaml" in one.get("data", {})])
         self.admin(context, "apply --filename=-", config)
 
@@ -205,3 +213,46 @@ def test_join_writes_nothing_if_a_cluster_rejects_the_user(clusters):
     done = clusters.join("east", "west=stranger")
     assert (done.status, clusters.stored("east")) == (3, None)
     assert "the Secret of west cannot be checked" in done.error
+
+
+def test_join_keeps_the_certificate_of_another_clustersets_member_of_the_same_name(clusters):
+    assert clusters.join("east").status == 0
+    clusters.configure("east", "east")
+    staging = clusters.other("--clusterset=staging")
+    done = staging.join("east")
+    assert (done.status, "clusterset prod, not staging" in done.error) == (2, True)
+    assert clusters.stored("east") == "east"
+    clusters.configure("east", "east", "config.clusterset=staging")
+    assert (staging.join("east").status, staging.stored("east")) == (0, "east")
+
+
+@slow
+def test_the_advised_command_frees_a_cluster_with_a_certificate_of_another_trust_domain(clusters):
+    assert clusters.join("east").status == 0
+    staging = clusters.other("--clusterset=staging")
+    done = staging.join("east")
+    assert (done.status, "trust domain prod, not staging" in done.error) == (2, True)
+    kubectl(re.findall("`kubectl ([^`]*)`", done.error)[-1])
+    assert (staging.join("east").status, staging.stored("east")) == (0, "east")
+
+
+@slow
+def test_join_tells_two_clustersets_apart_that_share_a_trust_domain(clusters):
+    assert clusters.join("east").status == 0
+    clusters.configure("east", "east")
+    staging = clusters.other("--clusterset=staging", "--trust-domain=prod")
+    assert (staging.join("east").status, clusters.stored("east")) == (2, "east")
+
+
+@slow
+def test_join_takes_two_tunnels_to_one_url_for_two_clusters(clusters, planes):
+    tokens = {name: clusters.restricted_token(name) for name in ("east", "west")}
+    for name, token in tokens.items():
+        clusters.add_context(f"via-{name}", name, token=token)
+    with tunnel_to(planes["a"].server) as east, tunnel_to(planes["b"].server) as west:
+        config = yaml.safe_load(clusters.kubeconfig.read_text())
+        for cluster, proxy in zip(config["clusters"][-2:], (east, west), strict=True):
+            cluster["cluster"] |= {"server": "https://127.0.0.1:1", "proxy-url": proxy}
+        clusters.kubeconfig.write_text(json.dumps(config))
+        done = clusters.join("east=via-east", "west=via-west")
+    assert (done.status, clusters.stored("east"), clusters.stored("west")) == (0, "east", "west")

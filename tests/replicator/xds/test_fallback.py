@@ -3,7 +3,7 @@
 import pytest
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
-from clusters.model import Endpoint
+from clusters.model import Endpoint, Port
 from replicator.api.eds import EDS, priorities
 from replicator.origins.decisions import Subject
 from replicator.routing.model import (
@@ -18,7 +18,7 @@ from replicator.routing.model import (
 )
 from replicator.xds.names import parse_name
 from replicator.xds.resources import render
-from tests.clusters.makers import CART
+from tests.clusters.makers import CART, entry, slice_of
 from tests.support.routing_harness import WEB, RoutingHarness, unreachable_in
 
 PULLED = pytest.mark.parametrize("output", [Output.XDS, Output.DISCOVERY])
@@ -99,6 +99,48 @@ def test_cluster_that_probes_do_not_trust_is_no_fallback(path):
     assert served(east) == {"east": 0, "north": 1}
     east.router.set_paths({"west": path, "north": path})
     assert served(east) == {"east": 0}
+
+
+def fallback_with_failing_ports(*failing, other_verdicts=()):
+    """Return each port's addresses at priority 1. West has a dual-stack pod with two ports."""
+    ports = [{"name": "http", "port": 80}, {"name": "metrics", "port": 9100}]
+    east = cluster_east(spec={"ports": ports, "ipFamilies": ["IPv4", "IPv6"]}, failover="west")
+    both = (*WEB, Port("metrics", 9100))
+    local = slice_of("cart-metrics", entry("10.1.0.1"), ports=[ports[1]])
+    east.store.put(local)
+    east.remote["west"] = [Endpoint("10.2.0.1", both), Endpoint("fd00:2::1", both)]
+    scopes = [VerdictScope(service=CART, family=family, port=port) for family, port in failing]
+    verdicts = dict.fromkeys(scopes, Verdict(Reachability.UNREACHABLE)) | dict(other_verdicts)
+    east.router.set_paths({"west": DataPath(Reachability.REACHABLE, verdicts=verdicts)})
+    route = east.router.route(CART, Output.XDS)
+
+    def reserves(port):
+        body = render(EDS, parse_name(f"cart.shop:{port}"), route)
+        return {
+            row.endpoint.address.socket_address.address
+            for locality in ClusterLoadAssignment.FromString(body).endpoints
+            for row in locality.lb_endpoints
+            if locality.priority
+        }
+
+    return {port: reserves(port) for port in ("http", "metrics")}
+
+
+def test_a_failing_port_loses_only_its_own_fallback():
+    fallback = fallback_with_failing_ports(("IPv4", 9100), ("IPv6", 9100))
+    assert fallback == {"http": {"10.2.0.1", "fd00:2::1"}, "metrics": set()}
+
+
+def test_a_port_that_fails_in_one_family_keeps_its_fallback_in_the_other():
+    fallback = fallback_with_failing_ports(("IPv6", 8080))
+    assert fallback == {"http": {"10.2.0.1"}, "metrics": {"10.2.0.1", "fd00:2::1"}}
+
+
+def test_a_cluster_with_a_failing_port_and_another_doubt_is_no_fallback():
+    withheld = Verdict(Reachability.UNREACHABLE, withheld=True)
+    doubt = {VerdictScope(service=CART, address="10.2.0.1"): withheld}
+    fallback = fallback_with_failing_ports(("IPv4", 9100), other_verdicts=doubt)
+    assert fallback == {"http": set(), "metrics": set()}
 
 
 def test_cluster_with_nothing_to_probe_is_a_fallback():

@@ -12,6 +12,7 @@ from replicator.xds.names import parse_name
 from replicator.xds.resources import render
 from tests.clusters.makers import CART
 from tests.support.routing_harness import WEB, RoutingHarness, unreachable_in
+from tests.support.work import counting_calls
 
 METRICS = Port("metrics", 9100)
 LEAVING = Endpoint("10.2.0.1", (*WEB, METRICS), ready=False, terminating=True)
@@ -56,3 +57,17 @@ def test_terminating_pod_serves_all_its_ports_once_the_ready_pods_are_gone(east)
     east.pods(0)
     assert assigned(east, "http") == assigned(east, "metrics") == {LEAVING.address}
     assert discovered(east) == [replace(LEAVING, ready=True)]
+
+
+@pytest.mark.parametrize("output", [Output.DISCOVERY, Output.XDS])
+def test_the_work_for_terminating_pods_grows_only_in_proportion_to_their_ports(output):
+    def calls_with(port_count):
+        east = RoutingHarness()
+        east.publish(north=0)
+        ports = tuple(Port(f"p{number:03}", 1000 + number) for number in range(port_count))
+        east.remote["west"] = [replace(LEAVING, ports=ports)]
+        with counting_calls() as calls:
+            assert east.router.route(CART, output).active == ("west",)
+            return calls()
+
+    assert calls_with(100) < 5 * calls_with(25)
