@@ -42,9 +42,10 @@ async def _report(world: Clusterset, situation: str) -> None:
     gc.freeze()  # The other agents' objects would lengthen the measured agent's collections.
     scrapes = [_steps(world) for _ in range(_SCRAPES)]
     longest, totals = (sorted(1000 * how(one) for one in scrapes) for how in (max, sum))
+    named = world[HOME].views.metrics().count(b"\nreplicator_service_state{")
     sys.stdout.write(
         f"{situation}: longest step {longest[0]:.0f} to {longest[-1]:.0f} ms, "
-        f"in all {totals[0]:.0f} to {totals[-1]:.0f} ms\n"
+        f"in all {totals[0]:.0f} to {totals[-1]:.0f} ms, {named} series of service states\n"
     )
 
 
@@ -60,6 +61,9 @@ async def _measure(count: int, world: Clusterset) -> None:
     for service in services:
         world.scale(HOME, service, 0)
     await _report(world, "no service has an endpoint")
+    for service in services:
+        world.declare(HOME, service, {"global": "true", "failover": "nowhere"})
+    await _report(world, "every service fails for a cause that only a trace finds")
 
 
 def main() -> None:

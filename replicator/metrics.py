@@ -231,12 +231,18 @@ class Metrics(Registry):
         self.materialize_conflicts = self._counter(
             "materialize_conflicts_total", "Writes that another controller or user reverted."
         )
+        self.writes_blocked = self._gauge(
+            "writes_blocked",
+            "Services whose writes fail or keep being reverted. A failed write that becomes "
+            "unnecessary counts for three minutes, or until another one of its service succeeds.",
+        )
         self.imports_waiting = self._gauge(
             "imports_waiting", "Services whose import is blocked.", reason=("namespace",)
         )
         self.routed_services = self._gauge(
             "routed_services",
-            "Services by worst routing outcome; fault covers failed probes, loss and staleness.",
+            "Services by worst routing outcome; fault covers failed probes, loss and staleness. "
+            "Routes that are neither written nor requested by a client do not count.",
             outcome=("failover", "last_resort", "no_endpoints", "normal"),
             fault=("false", "true"),
         )
@@ -244,7 +250,7 @@ class Metrics(Registry):
             "service_state",
             "1 for each service whose clients fail or are at risk; the state is unserved, "
             "last_resort, unverified, not_ready, unproven or no_backup. "
-            "Beyond the first 20 of a state, the name `others` has their number.",
+            "Beyond the first 1,000 of a state, the name `others` has their number.",
             clusterset=(),
             local_cluster=(),
             state=(),

@@ -53,6 +53,8 @@ _REVERT_WINDOW_SECONDS = 300.0
 """A service's revert count resets after this long without a reverted write."""
 _REVERT_THRESHOLD = 3
 """Number of reverted writes at which a service is reported as a problem."""
+_FAILED_SECONDS = 180.0
+"""How long a failed write counts if no other follows. ReplicatorWritesRefused has this window."""
 _LATE_SECONDS = 5.0
 """A change that is queued for longer is reported as a problem."""
 _MAX_QUEUED_EVENTS = 10_000
@@ -102,7 +104,7 @@ def _digest(value: Manifest) -> bytes:
     return blake2b(orjson.dumps(value, option=orjson.OPT_SORT_KEYS), digest_size=16).digest()
 
 
-def _expire(entries: dict[_ObjectId, Any], before: float) -> None:
+def _expire(entries: dict[Any, Any], before: float) -> None:
     """Remove entries up to time ``before``. Values start with their time, oldest first."""
     while entries and entries[first := next(iter(entries))][0] <= before:
         del entries[first]
@@ -178,6 +180,8 @@ class PlanWriter:
         """Services that wait for their namespace, with the reason."""
         self.failing: dict[ServiceKey, str] = {}
         """Services whose last write failed, with the error."""
+        self._last_failed: dict[ServiceKey, tuple[float]] = {}
+        """Time of each service's failed write that no successful one has followed, oldest first."""
         self._refused: dict[_ObjectId, tuple[float, bytes, str]] = {}
         """Time, digest and error of recent permanent rejections, oldest first."""
         self._written: dict[_ObjectId, tuple[float, bytes]] = {}
@@ -388,6 +392,7 @@ class PlanWriter:
             return not error.retry_after and (error.code != "timeout" or overdue)
         else:
             self._remember(_object_id(change), content)
+            self._last_failed.pop(key, None)
             overloaded = self.overloaded and self._queue.flow(key).priority >= Priority.LIVE
             self._queue.slots.succeeded(
                 key.namespace,
@@ -483,6 +488,10 @@ class PlanWriter:
         attempt.failed.append(change)
         attempt.errors.append(str(error))
         self._count_error(error.code)
+        now = self._clock.monotonic()
+        self._last_failed.pop(key, None)
+        self._last_failed[key] = (now,)
+        _expire(self._last_failed, now - _FAILED_SECONDS)
         previous = self._failed_attempts.get(key)
         if previous is not None and str(error) in previous.errors:
             return
@@ -504,6 +513,11 @@ class PlanWriter:
     def all_blocked(self) -> set[ServiceKey]:
         """Return the services whose writes fail or do not last."""
         return set(filter(self.blocked, {*self.failing, *self._reverts}))
+
+    def last_failed(self) -> set[ServiceKey]:
+        """Return the services whose last write failed recently, even if it is no longer needed."""
+        _expire(self._last_failed, self._clock.monotonic() - _FAILED_SECONDS)
+        return set(self._last_failed)
 
     def problems(self) -> list[Problem]:
         found = []

@@ -340,6 +340,10 @@ class Actions:
         """Drop probes, but not the packets of clients."""
         await self._fault("blind", cluster, place, seconds)
 
+    async def repel(self, cluster: Cluster, place: str, seconds: str) -> None:
+        """Refuse probes, but not the connections of clients, as a NetworkPolicy on k3s does."""
+        await self._fault("repel", cluster, place, seconds)
+
     async def impair(
         self, source: Cluster, agent: str, cluster: str, place: str, how: str, seconds: str
     ) -> None:

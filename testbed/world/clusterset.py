@@ -76,6 +76,8 @@ class Clusterset(AgentHarness):
         """Pairs of a cluster, and another whose pods it cannot reach."""
         self.unprobed: set[str] = set()
         """The clusters whose NetworkPolicies drop probes, but admit clients."""
+        self.refusing: set[tuple[str, str, int]] = set()
+        """The cluster, service and number of each port whose pods refuse probes."""
         self.pods: dict[tuple[str, str], list[Pod]] = defaultdict(list)
         self.stores = {name: self._new_store(name) for name in self.names}
         self._apis = {n: ApiServer(store, self.clock, self.rng) for n, store in self.stores.items()}
@@ -187,11 +189,15 @@ class Clusterset(AgentHarness):
         self, source: str, address: str, port: int, seconds: float
     ) -> tuple[Result, float]:
         self.probes[address] += 1
-        cluster = self._pod_at[address].cluster
+        pod = self._pod_at[address]
+        cluster = pod.cluster
         answers = self.reaches(source, address) and cluster not in self.unprobed
         delay = self.round_trip(source, cluster) if answers else inf
         await self.clock.sleep(min(delay, seconds))
-        return (Result.ACCEPTED, delay) if delay < seconds else (Result.TIMEOUT, seconds)
+        if delay >= seconds:
+            return Result.TIMEOUT, seconds
+        refuses = (cluster, pod.service, port) in self.refusing
+        return Result.REFUSED if refuses else Result.ACCEPTED, delay
 
     def darken(self, cluster: str) -> None:
         """Cut a cluster's pods and its agent off from all others."""

@@ -18,7 +18,7 @@ _RETRANSMISSION_SECONDS = 1.0
 _NEW_STANDBY_SECONDS = 3
 _IMPAIRED_LOSS = 0.5
 _IMMEDIATE = {"unreachable": Result.NO_ROUTE, "error": Result.LOCAL_ERROR}
-_HARMLESS_TO_CLIENTS = frozenset({"blind", "impair", "lose", "slow"})
+_HARMLESS_TO_CLIENTS = frozenset({"blind", "repel", "impair", "lose", "slow"})
 
 
 def round_trip(source: str, cluster: str) -> float:
@@ -30,7 +30,7 @@ def round_trip(source: str, cluster: str) -> float:
 @dataclass(eq=False)
 class Fault:
     effect: str
-    """``drop``, ``refuse``, ``blind``, ``lose``, ``slow`` or ``cut``; see ``Actions``."""
+    """``drop``, ``refuse``, ``blind``, ``repel``, ``lose``, ``slow``, ``cut``; see ``Actions``."""
     cluster: str
     scope: str = "all"
     """Or ``zone``, ``pool``, ``node``, ``service`` or ``pod``."""
@@ -222,4 +222,5 @@ class Network:
         effects = self.effects(source, pod)
         if effects & {"drop", "cut", "blind"}:
             return Result.TIMEOUT
-        return Result.REFUSED if "refuse" in effects or pod.state == "unready" else Result.ACCEPTED
+        refuses = effects & {"refuse", "repel"} or pod.state == "unready"
+        return Result.REFUSED if refuses else Result.ACCEPTED

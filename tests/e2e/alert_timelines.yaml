@@ -238,7 +238,7 @@ tests:
               summary: The leader has changed 6 times in 20 minutes; no route is updated during each takeover.
               command: replicator doctor
 
-  - name: a page names its services, and outlasts a gap between two leaders
+  - name: each service has its own page, which outlasts a gap between two leaders
     interval: 1m
     input_series:
       - series: replicator_service_state{instance="a",state="unserved",name="shop/pay"}
@@ -250,20 +250,20 @@ tests:
     alert_rule_test:
       - eval_time: 2m
         alertname: ReplicatorServicesWithoutEndpoints
-        exp_alerts:
-          - exp_labels: &unserved {severity: critical, outcome: no_endpoints, fault: "true"}
+        exp_alerts: &both
+          - &cart
+            exp_labels: {severity: critical, outcome: no_endpoints, fault: "true", name: shop/cart}
             exp_annotations:
-              summary: 2 service(s) have pods, but no endpoint that their clients can use.
-              services: shop/cart, shop/pay
-              command: replicator doctor
-      - eval_time: 3m
-        alertname: ReplicatorServicesWithoutEndpoints
-        exp_alerts:
-          - exp_labels: *unserved
-            exp_annotations:
-              summary: 1 service(s) have pods, but no endpoint that their clients can use.
+              summary: shop/cart has pods, but no endpoint that clients can use.
               services: shop/cart
               command: replicator doctor
+          - exp_labels: {severity: critical, outcome: no_endpoints, fault: "true", name: shop/pay}
+            exp_annotations:
+              summary: shop/pay has pods, but no endpoint that clients can use.
+              services: shop/pay
+              command: replicator doctor
+      - {eval_time: 3m, alertname: ReplicatorServicesWithoutEndpoints, exp_alerts: *both}
+      - {eval_time: 4m, alertname: ReplicatorServicesWithoutEndpoints, exp_alerts: [*cart]}
       - {eval_time: 6m, alertname: ReplicatorServicesWithoutEndpoints, exp_alerts: []}
 
   - name: a reverted status does not page
@@ -280,6 +280,8 @@ tests:
       - series: replicator_service_state{instance="a",local_cluster="east",state="unserved",name="shop/pay"}
         values: 1 1
       - series: replicator_service_state{instance="a",local_cluster="east",state="last_resort",name="shop/db"}
+        values: 1 1
+      - series: replicator_build_info{instance="a",version="1.13.0"}
         values: 1 1
       - series: replicator_routed_services{instance="a",outcome="no_endpoints",fault="true"}
         values: 1 1
@@ -327,8 +329,105 @@ tests:
       - eval_time: 1m
         alertname: ReplicatorServicesWithoutEndpoints
         exp_alerts:
-          - exp_labels: *unserved
+          - exp_labels: {severity: critical, outcome: no_endpoints, fault: "true"}
             exp_annotations:
-              summary: 1 service(s) have pods, but no endpoint that their clients can use.
+              summary: 1 service(s) have pods, but no endpoint that clients can use.
               services: ""
               command: replicator doctor
+
+  - name: the services beyond an agent's limit share an alert that gives their number
+    interval: 1m
+    input_series:
+      - series: replicator_service_state{state="unserved",name="others"}
+        values: 3x10
+      - series: replicator_service_state{state="last_resort",name="others"}
+        values: 4x10
+      - series: replicator_service_state{state="unverified",name="others"}
+        values: 5x10
+      - series: replicator_service_state{state="no_backup",name="others"}
+        values: 6x10
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ReplicatorServicesWithoutEndpoints
+        exp_alerts:
+          - exp_labels: {severity: critical, outcome: no_endpoints, fault: "true", name: others}
+            exp_annotations:
+              summary: 3 more service(s) have pods, but no endpoint that clients can use.
+              services: others
+              command: replicator doctor
+      - eval_time: 10m
+        alertname: ReplicatorServicesOnLastResort
+        exp_alerts:
+          - exp_labels: {severity: critical, outcome: last_resort, fault: "true", name: others}
+            exp_annotations:
+              summary: 4 more service(s) have only endpoints that fail probes or are in stale or drained clusters.
+              services: others
+              command: replicator doctor
+          - exp_labels: {severity: critical, outcome: failover, fault: "true", name: others}
+            exp_annotations:
+              summary: 5 more service(s) have failed over to a cluster that has never accepted a probe; the path is unverified.
+              services: others
+              command: replicator doctor
+      - eval_time: 10m
+        alertname: ReplicatorServicesAtRisk
+        exp_alerts:
+          - exp_labels: {severity: warning, state: no_backup, name: others}
+            exp_annotations:
+              summary: 6 more service(s) have pods in other clusters, but cannot fail over to them.
+              services: others
+              command: replicator explain NAMESPACE/SERVICE
+
+  - name: a warning needs more than seven minutes, and outlasts a gap between two leaders
+    interval: 1m
+    input_series:
+      - series: replicator_service_state{instance="a",state="not_ready",name="shop/brief"}
+        values: 1x7 stale
+      - series: replicator_service_state{instance="a",state="not_ready",name="shop/cart"}
+        values: 1x11 stale
+      - series: replicator_service_state{instance="b",state="not_ready",name="shop/cart"}
+        values: _x15 1 stale
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ReplicatorServicesAtRisk, exp_alerts: []}
+      - eval_time: 10m
+        alertname: ReplicatorServicesAtRisk
+        exp_alerts: &not_ready
+          - exp_labels: {severity: warning, state: not_ready, name: shop/cart}
+            exp_annotations:
+              summary: shop/cart has pods, but none that is ready and answers, at least on one port or in one IP family.
+              services: shop/cart
+              command: replicator explain NAMESPACE/SERVICE
+      - {eval_time: 14m, alertname: ReplicatorServicesAtRisk, exp_alerts: *not_ready}
+      - {eval_time: 15m, alertname: ReplicatorServicesAtRisk, exp_alerts: *not_ready}
+      - {eval_time: 19m, alertname: ReplicatorServicesAtRisk, exp_alerts: []}
+
+  - name: failing writes page while only a standby and a restarted agent report
+    interval: 1m
+    input_series:
+      - series: replicator_materialize_errors_total{instance="a",reason="api_busy"}
+        values: 0 5 10 15 0x6
+      - series: replicator_writes_blocked{instance="a"}
+        values: 0 1 1 1 0x6
+      - series: replicator_materialize_errors_total{instance="b",reason="api_busy"}
+        values: 0x4 5+5x5
+      - series: replicator_writes_blocked{instance="b"}
+        values: 0x4 1x5
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: ReplicatorWritesRefused
+        exp_alerts: &busy
+          - exp_labels: {severity: critical, reason: api_busy}
+            exp_annotations:
+              summary: Writes to the cluster are failing (api_busy), so endpoints are not updated.
+              command: replicator status
+
+  - name: failing writes page for an agent before 1.14, whatever another cluster reports
+    interval: 1m
+    input_series:
+      - series: replicator_materialize_errors_total{instance="a",reason="api_busy"}
+        values: 0+5x10
+      - series: replicator_materialize_errors_total{instance="a",site="2",reason="api_busy"}
+        values: 0+5x10
+      - series: replicator_writes_blocked{instance="a",site="2"}
+        values: 0x10
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ReplicatorWritesRefused, exp_alerts: *busy}

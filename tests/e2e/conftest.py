@@ -10,21 +10,23 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import re
-from collections.abc import AsyncIterator, Generator, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
 import pytest_asyncio
 
 from testbed.agents import ACCOUNT, Mesh
-from testbed.kube import build
+from testbed.kube import build, prometheus
 from testbed.kube.control_plane import ControlPlane
 from testbed.kube.crds import multicluster_crds
 from testbed.kube.processes import tail
 from testbed.objects import NAMESPACE, NODE, NODES
 
 from .multicluster import RBAC, MulticlusterMesh, apply_crds
+from .stories import Story, play_story
 
 CLUSTERS = ("a", "b", "c")
 MULTICLUSTER = {"east": True, "west": True, "north": False}
@@ -157,6 +159,19 @@ def name(request: pytest.FixtureRequest) -> str:
     words = re.sub(r"[^a-z0-9]+", "-", request.node.name.removeprefix("test_").lower())
     digest = hashlib.sha256(request.node.nodeid.encode()).hexdigest()[:6]
     return f"{words[:40].strip('-')}-{digest}"
+
+
+@pytest.fixture(scope="session")
+def promtool() -> Path:
+    found = prometheus.programs()
+    if found is None:
+        pytest.skip("Debian's package of Prometheus cannot be fetched here")
+    return found / "promtool"
+
+
+@pytest.fixture
+def play(promtool: Path, tmp_path: Path) -> Callable[..., Story]:
+    return partial(play_story, promtool, tmp_path)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -1,92 +1,21 @@
 """The alerts agree with what modelled clients see.
 
-Whole agents run in virtual time, as ``init`` and the chart install them. Prometheus is modelled by
-a scrape of each leader every 30 s, and promtool evaluates the chart's rules and panels.
-``test_alerts.py`` covers the alerts about the agents themselves.
+``test_alerts.py`` covers the alerts about the agents themselves, and ``test_notifications.py``
+what Alertmanager makes of the alerts.
 """
 
-import asyncio
 import json
-from typing import NamedTuple
 
 import pytest
 
-from testbed.kube.prometheus import programs
-from testbed.world.actions import Actions
-from testbed.world.schedule import Schedule, Step
-from tests.explorer.installations import DEFAULT
-from tests.explorer.runner import in_world
+from testbed.world.neighbour import Neighbour
+from testbed.world.schedule import CROWD
 
-from .promtool import RULES, Scrapes
+from .promtool import RULES
+from .stories import DUAL_STACK, FAULT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
 slow = pytest.mark.slow
-FAULT = 61
-"""The time of each story's fault, which just misses a scrape."""
-OTHER_PROGRAM = b"process_resident_memory_bytes 1\nprocess_cpu_seconds_total 1\n"
-DUAL_STACK = {"families": ("IPv4", "IPv6")}
-
-
-class Story(NamedTuple):
-    scrapes: Scrapes
-    alerts: list
-    failing: dict
-    """By service: the seconds in which east's clients had no working endpoint."""
-
-    @property
-    def pages(self):
-        return [one for one in self.alerts if one.pages]
-
-    def named(self, name):
-        return [one for one in self.alerts if one.name == name]
-
-
-def is_served(world, service):
-    def works(backend):
-        pods = world.network.pods_behind(backend)
-        return any(world.network.accepts("east", pod) for pod in pods)
-
-    east, families = world.clusters["east"], world.schedule.families
-    return all(any(map(works, east.backends(service, family))) for family in families)
-
-
-async def record(world, minutes, scrapes, failing):
-    perform, pods = Actions(world), {}
-    async with world.agents as agents:
-        for name in world.clusters:
-            await agents.start(name)
-        agents.tasks += [asyncio.create_task(perform(step)) for step in world.schedule.steps]
-        for second in range(60 * minutes + 1):
-            for name in world.schedule.clients if second % scrapes.interval == 0 else ():
-                if agents.leads(name):
-                    pod = pods.setdefault(agents.running[name], f"replicator-{len(pods)}")
-                    target = {"namespace": "replicator-system", "instance": pod, "pod": pod}
-                    target |= {"clusterset": "prod", "local_cluster": name}
-                    scrapes.add(await agents[name].views.scrape(), **target)
-            if second % scrapes.interval == 0:
-                scrapes.add(OTHER_PROGRAM, instance="other")
-                scrapes.next_round()
-            for service in failing if second > 10 else ():
-                failing[service] += [] if is_served(world, service) else [second]
-            await world.clock.sleep(1)
-
-
-@pytest.fixture
-def promtool():
-    if (found := programs()) is None:
-        pytest.skip("Debian's package of Prometheus cannot be fetched here")
-    return found / "promtool"
-
-
-@pytest.fixture
-def play(promtool, tmp_path):
-    def run(services, *steps, minutes, interval=30, **options):
-        schedule = Schedule(services, tuple(map(Step.parse, steps)), **DEFAULT | options)
-        scrapes, failing = Scrapes(interval), {service: [] for service in services}
-        in_world(schedule, lambda world: record(world, minutes, scrapes, failing))
-        return Story(scrapes, scrapes.alerts(promtool, tmp_path), failing)
-
-    return run
 
 
 def assert_pages_once(story, service, *, within):
@@ -114,7 +43,9 @@ def test_forgotten_drain_of_the_last_backup_pages_when_the_local_pods_die(play, 
         "namespace": "replicator-system",
         "clusterset": "prod",
         "local_cluster": "east",
+        "name": f"shop/{service}",
     }
+    assert story.pages[0].annotations["summary"].startswith(f"shop/{service} has pods, but no ")
 
 
 @pytest.mark.parametrize(
@@ -302,3 +233,188 @@ def test_every_panel_shows_a_dark_region_truthfully(play, promtool, tmp_path):
     assert shown["Longest time since a heartbeat"][0][1] > 200
     assert labels("Peer round-trip time", "peer") == {"east", "north"}
     assert "other" not in labels("Memory", "instance") | labels("Agent load", "instance")
+
+
+def warnings_of(story):
+    at_risk = story.named("ReplicatorServicesAtRisk")
+    return {(alert.labels["state"], alert.annotations["services"]) for alert in at_risk}
+
+
+@slow
+def test_services_that_each_fail_briefly_in_turn_do_not_page(play):
+    services = dict.fromkeys(CROWD[:6], "/ab/")
+    steps = (
+        f"{FAULT + 30 * turn} refuse west service={name} 40" for turn, name in enumerate(services)
+    )
+    story = play(services | {"web": "/ab/"}, *steps, minutes=6)
+    assert all(story.failing[service] for service in services)
+    assert story.pages == []
+
+
+@slow
+@pytest.mark.parametrize("options", [{}, DUAL_STACK], ids=["IPv4", "dual stack"])
+def test_port_that_no_pod_has_does_not_page_in_a_cluster_without_pods(play, options):
+    workloads = "east/pay", "west/pay", "north/pay"
+    steps = "120 scale north pay none", "239 leader east kill new-disk"
+    story = play({"pay": "/ab/a"}, *steps, minutes=11, one_port=workloads, **options)
+    assert (story.failing["pay"], story.pages) == ([], [])
+    assert warnings_of(story) == {("not_ready", "shop/pay")}
+
+
+@slow
+@pytest.mark.parametrize(
+    ("service", "pods", "options"),
+    [("web", "ab//", {}), ("web", "ab/ab/", DUAL_STACK), ("api", "ab/ab/", {}), ("db", "ab//", {})],
+)
+def test_policy_that_rejects_the_probes_of_healthy_pods_only_warns(play, service, pods, options):
+    policies = [f"0 repel {name} pod={service} 900" for name in ("east", "east", "west", "west")]
+    steps = *policies, f"120 unready west service={service} 200", "239 leader east kill new-disk"
+    story = play({service: pods, "pay": "ab/ab/"}, *steps, minutes=11, **options)
+    assert (story.failing[service], story.pages) == ([], [])
+    assert warnings_of(story) == {("unproven", f"shop/{service}")}
+
+
+@slow
+@pytest.mark.parametrize("options", [{}, DUAL_STACK], ids=["IPv4", "dual stack"])
+def test_service_that_starts_to_refuse_pages_through_a_leader_change(play, options):
+    steps = f"{FAULT} refuse west service=web 900", "269.5 leader east kill new-disk"
+    story = play({"web": "/ab/", "pay": "a/a/"}, *steps, minutes=8, **options)
+    assert_pages_once(story, "web", within=120)
+
+
+async def export_only_from_west(world):
+    neighbour = Neighbour(world, 0)
+    for cluster in ("east", "north"):
+        world.clusters[cluster].store.remove("Namespace", "", "ci0")
+    await neighbour.healthy(world.clusters["west"], "2")
+
+
+@slow
+def test_cluster_that_is_switched_off_pages_nobody_who_lacks_its_namespace(play):
+    steps = export_only_from_west, f"{FAULT} cut west 900", "239 leader east kill new-disk"
+    story = play({"web": "a//a"}, *steps, minutes=7, clients=("east", "north"))
+    assert story.named("ReplicatorClusterUnreachable")
+    assert story.pages == []
+
+
+@slow
+@pytest.mark.parametrize("interval", [30, 60])
+@pytest.mark.parametrize("code", ["500", "403"])
+@pytest.mark.parametrize("start", [65, 115], ids=["between scrapes", "during scrapes"])
+def test_api_server_that_is_away_three_times_for_ten_seconds_fires_nothing(
+    play, start, code, interval
+):
+    outages = (
+        f"{start + 120 * number} api east {requests} {code} 10"
+        for number in range(3)
+        for requests in ("reads", "writes")
+    )
+    rollout = "58 churn west web refuse 0 400"
+    story = play({"web": "ab/ab/"}, rollout, *outages, minutes=10, interval=interval)
+    assert (story.failing["web"], story.alerts) == ([], [])
+
+
+@slow
+@pytest.mark.parametrize("code", ["403", "500"])
+@pytest.mark.parametrize("change", [209.5, 449.5], ids=["while pending", "while firing"])
+def test_writes_that_keep_failing_page_through_a_leader_change(play, change, code):
+    steps = "60 churn west web refuse 0 600", f"61 api east slices {code} 900"
+    story = play({"web": "ab/ab/"}, *steps, f"{change} leader east kill new-disk", minutes=10)
+    times = [alert.at for alert in story.named("ReplicatorWritesRefused")]
+    assert times == list(range(390, 601, 30))
+
+
+@slow
+@pytest.mark.parametrize(
+    "faults",
+    [
+        [f"{FAULT + 100 * number} revert east 1" for number in range(6)],
+        [
+            "30 api east slices 403 900",
+            *(f"{FAULT + 90 * number} unready west pod=web 20" for number in range(6)),
+        ],
+    ],
+    ids=["rare reverts", "refused changes that become unnecessary"],
+)
+def test_writes_that_never_last_page_although_none_stays_pending(play, faults):
+    story = play({"web": "/ab/"}, *faults, minutes=8)
+    assert story.named("ReplicatorWritesRefused")[0].at == 390
+
+
+def closing(port, seconds=900):
+    """Return a step in which west's pods stay ready, but one port stops answering for a while."""
+
+    async def close(world):
+        await world.clock.sleep(FAULT)
+        pods = world.clusters["west"].ready_pods("pay")
+        for pod in pods:
+            pod.listens.remove(port)
+        await world.clock.sleep(seconds)
+        for pod in pods:
+            pod.listens.add(port)
+
+    return close
+
+
+@slow
+@pytest.mark.parametrize("options", [{}, DUAL_STACK], ids=["IPv4", "dual stack"])
+def test_main_port_that_dies_beside_a_working_one_warns(play, options):
+    steps = closing(8080), "239 leader east kill new-disk"
+    story = play({"pay": "/ab/"}, *steps, minutes=12, **options)
+    assert (warnings_of(story), story.pages) == ({("not_ready", "shop/pay")}, [])
+
+
+@slow
+@pytest.mark.parametrize(("pods", "seconds"), [("/ab/", 300), ("ab/ab/", 900)])
+def test_port_that_closes_briefly_or_only_in_a_backup_fires_nothing(play, pods, seconds):
+    assert play({"pay": pods}, closing(9100, seconds), minutes=13).alerts == []
+
+
+@slow
+@pytest.mark.parametrize("interval", [30, 60])
+def test_only_pod_that_crashes_in_a_loop_warns(play, interval):
+    """The pod is ready for 35 s after each start, and the kubelet doubles its backoff."""
+    steps = []
+    crash = FAULT
+    for backoff in (10, 20, 40, 80, 160, 300, 300):
+        steps.append(f"{crash} unready east service=web {backoff}")
+        crash += backoff + 35
+    story = play({"web": "a//"}, *steps, minutes=15, interval=interval)
+    assert (warnings_of(story), story.pages) == ({("not_ready", "shop/web")}, [])
+
+
+@slow
+@pytest.mark.parametrize(
+    "restarts",
+    [
+        ["58 churn west pay refuse 5 720"],
+        [f"{58 + 60 * number} unready west pod=pay 40" for number in range(12)],
+        [f"{58 + 180 * number} rollout west pay recreate" for number in range(4)],
+    ],
+    ids=["pods that listen late", "one pod at a time", "recreated every three minutes"],
+)
+def test_long_series_of_restarts_fires_nothing(play, restarts):
+    assert play({"pay": "/aabb/"}, *restarts, minutes=13).alerts == []
+
+
+DARK_REGION = [f"{FAULT} cut west 900"]
+LOST_NODE = ["71 drop west node=a2 900", "121 unready west service=web 900"]
+"""Kubernetes marks the only pod unready after 50 s, just after a scrape. That changes the alert."""
+
+
+@slow
+@pytest.mark.parametrize(
+    ("interval", "outage", "killed_at", "limit"),
+    [
+        (30, DARK_REGION, None, 90),
+        (30, LOST_NODE, None, 140),
+        (30, DARK_REGION, 149, 180),
+        (30, LOST_NODE, 209, 230),
+        (60, LOST_NODE, 239, 290),
+    ],
+)
+def test_page_takes_as_long_as_the_manual_says_at_worst(play, interval, outage, killed_at, limit):
+    """The leader is killed just before the scrape at which the alert would have fired."""
+    kill = [f"{killed_at} leader east kill new-disk"] if killed_at else []
+    story = play({"web": "/a/", "pay": "a/abbc/"}, *outage, *kill, minutes=8, interval=interval)
+    assert limit - interval < story.pages[0].at - story.failing["web"][0] <= limit

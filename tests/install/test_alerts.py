@@ -125,7 +125,7 @@ async def test_dark_region_pages_once_by_name_and_through_a_leader_change(
                 assert [one["annotations"] for one in pages()] == [page["annotations"]]
         finally:
             east.kubectl(*annotate, "replicator.dev/failover-")
-    assert page["annotations"]["services"] == "outage/remote"
+    assert page["annotations"]["services"] == page["labels"]["name"] == "outage/remote"
     assert page["labels"].items() >= {"namespace": NAMESPACE, "local_cluster": "east"}.items()
     assert page["labels"].keys().isdisjoint({"instance", "pod", "exported_local_cluster"})
     traffic.settles(HEALTHY, within=RECOVERY)

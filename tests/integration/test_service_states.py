@@ -6,7 +6,10 @@ from cProfile import Profile
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from replicator.origins.decisions import DRAIN, DRAINED, WEIGHT, Decision, Subject
+from clusters.model import ServiceKey
+from replicator.formats.traces import MAX_TRACED
+from replicator.origins.decisions import DRAIN, DRAINED, DRAINED_LAST, WEIGHT, Decision, Subject
+from replicator.routing.model import Output
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
 from tests.support.clustersets import on_clusters
@@ -62,13 +65,14 @@ async def test_no_step_of_a_scrape_asks_each_cluster_about_each_unserved_service
     assert most_calls_in_a_step(steps) < 5 * len(services) * len(world.names)
 
 
-@pytest.mark.parametrize(("count", "others"), [(20, None), (23, 3)])
+@pytest.mark.slow
+@pytest.mark.parametrize(("count", "others"), [(1000, None), (1003, 3)])
 @on_clusters(2)
-async def test_services_beyond_the_first_twenty_are_counted(world, count, others):
+async def test_services_beyond_the_first_thousand_are_counted(world, count, others):
     for number in range(count):
         world.deploy(f"s{number}", {HOME: 1})
         make_unready(world, HOME, f"s{number}")
-    await world.begin(settle=5)
+    await world.begin()
     found = await states(world)
     assert (found.get(("not_ready", "others")), sum(found.values())) == (others, count)
 
@@ -443,3 +447,258 @@ async def test_port_that_is_lost_just_before_a_scrape_in_a_mass_failover_pages(w
     assert await states(world) == {("not_ready", "shop/cart"): 1}, "its route is not yet updated"
     await world.clock.sleep(30)
     assert await states(world) == {("unserved", "shop/cart"): 1}
+
+
+async def change_leader(world):
+    await world.kill(HOME)
+    shutil.rmtree(world.folder / HOME / "state")
+    await world.begin([HOME], settle=45)
+
+
+@pytest.mark.parametrize(("target", "state"), [("admin", "not_ready"), (9090, "unserved")])
+@on_clusters(3)
+async def test_service_without_local_pods_pages_only_for_a_port_that_it_had(world, target, state):
+    world.deploy("cart", {"c1": 2, "c2": 2})
+    declare_admin_port(world, HOME)
+    declare_admin_port(world, "c2", target)
+    await world.begin()
+    assert ("unserved", "shop/cart") not in await states(world)
+    world.scale("c2", "cart", 0)
+    await world.clock.sleep(15)
+    assert await states(world) == {(state, "shop/cart"): 1}
+
+
+@pytest.mark.parametrize(
+    ("loss", "state"),
+    [
+        (lambda world: world.scale(HOME, "cart", 0), "not_ready"),
+        (lambda world: make_unready(world, HOME, "cart"), "unserved"),
+    ],
+    ids=["deleted", "unready"],
+)
+@on_clusters(2)
+async def test_new_leader_pages_for_a_lost_port_only_if_its_pods_are_listed(world, loss, state):
+    world.deploy("cart", {HOME: 2, "c1": 2})
+    declare_admin_port(world, HOME, 9090)
+    await world.begin()
+    loss(world)
+    await world.clock.sleep(15)
+    assert await states(world) == {("unserved", "shop/cart"): 1}
+    await change_leader(world)
+    assert await states(world) == {(state, "shop/cart"): 1}
+
+
+def deploy_refusing(world, pods, refusing, policy=None):
+    """Deploy cart, whose pods refuse probes in some clusters, beside a working service."""
+    world.deploy("pay", dict.fromkeys(world.names, 2))
+    world.deploy("cart", pods, policy)
+    world.refusing |= {(cluster, "cart", 8080) for cluster in refusing}
+
+
+@pytest.mark.parametrize(
+    ("pods", "refusing", "operation"),
+    [
+        ({HOME: 2}, [HOME], lambda _: None),
+        ({"c1": 2}, ["c1"], lambda _: None),
+        ({HOME: 2, "c1": 2}, [HOME], lambda _: None),
+        ({HOME: 2, "c1": 2}, [HOME], lambda world: world.scale("c1", "cart", 0)),
+        ({HOME: 2, "c1": 2}, [HOME, "c1"], lambda world: make_unready(world, "c1", "cart")),
+        ({"c1": 2, "c2": 2}, ["c1", "c2"], lambda world: decide(world, DRAIN, DRAINED)),
+    ],
+    ids=["local", "remote", "working backup", "deleted backup", "unready backup", "drain"],
+)
+@on_clusters(3)
+async def test_pods_that_have_refused_every_probe_only_warn(world, pods, refusing, operation):
+    deploy_refusing(world, pods, refusing)
+    await world.begin(settle=40)
+    operation(world)
+    await world.clock.sleep(30)
+    assert await states(world) == {("unproven", "shop/cart"): 1}
+
+
+@pytest.mark.parametrize(
+    ("pods", "loss"),
+    [
+        ({HOME: 1}, lambda world: make_unready(world, HOME, "cart")),
+        ({"c1": 2}, lambda world: make_unready(world, "c1", "cart")),
+        ({"c1": 2}, lambda world: world.darken("c1")),
+        ({"c1": 2}, lambda world: decide(world, DRAIN, DRAINED)),
+    ],
+    ids=["unready local pods", "unready remote pods", "dark", "drained"],
+)
+@on_clusters(3)
+async def test_failover_to_pods_that_refuse_pages_through_a_leader_change(world, pods, loss):
+    deploy_refusing(world, pods | {"c2": 2}, ["c2"], {"failover": "c1,c2"})
+    await world.begin(settle=40)
+    loss(world)
+    await world.clock.sleep(400)
+    assert (world.goes_to("cart"), await states(world)) == ({"c2"}, {("unserved", "shop/cart"): 1})
+    await change_leader(world)
+    assert await states(world) == {("unserved", "shop/cart"): 1}
+
+
+@pytest.mark.parametrize("first", [HOME, "c1"])
+@on_clusters(3)
+async def test_failover_from_deleted_pods_to_pods_that_refuse_keeps_paging(world, first):
+    deploy_refusing(world, {first: 2, "c2": 2}, ["c2"], {"failover": "c1,c2"})
+    await world.begin(settle=40)
+    world.scale(first, "cart", 0)
+    await world.clock.sleep(400)
+    assert await states(world) == {("unserved", "shop/cart"): 1}
+
+
+@on_clusters(2)
+async def test_loss_of_the_working_half_of_a_balanced_service_pages(world):
+    deploy_refusing(world, {HOME: 2, "c1": 2}, [HOME], {"affinity": "none"})
+    await world.begin(settle=40)
+    world.scale("c1", "cart", 0)
+    await world.clock.sleep(15)
+    assert await states(world) == {("unserved", "shop/cart"): 1}
+
+
+def set_target_port(world, cluster, number):
+    service = world.stores[cluster].get("Service", NAMESPACE, "cart")
+    ports = [port | {"targetPort": number} for port in service["spec"]["ports"]]
+    world.stores[cluster].put(service | {"spec": service["spec"] | {"ports": ports}})
+    world.scale(cluster, "cart", len(world.pods[cluster, "cart"]))
+
+
+@pytest.mark.parametrize("cluster", [HOME, "c1"])
+@on_clusters(2)
+async def test_wrong_target_port_of_a_service_that_worked_pages_through_a_leader_change(
+    world, cluster
+):
+    deploy_refusing(world, {cluster: 2}, [])
+    world.refusing.add((cluster, "cart", 8081))
+    await world.begin(settle=40)
+    set_target_port(world, cluster, 8081)
+    await world.clock.sleep(700)
+    assert await states(world) == {("unserved", "shop/cart"): 1}
+    await change_leader(world)
+    await world.clock.sleep(700)
+    assert await states(world) == {("unserved", "shop/cart"): 1}
+
+
+@pytest.mark.parametrize(("seconds", "state"), [(280, "last_resort"), (320, "unproven")])
+@on_clusters(2)
+async def test_pods_that_refuse_after_five_minutes_at_zero_only_warn(world, seconds, state):
+    deploy_refusing(world, {"c1": 2}, [])
+    await world.begin(settle=40)
+    world.scale("c1", "cart", 0)
+    await world.clock.sleep(seconds)
+    world.refusing.add(("c1", "cart", 8080))
+    world.scale("c1", "cart", 2)
+    await world.clock.sleep(60)
+    assert await states(world) == {(state, "shop/cart"): 1}
+
+
+@pytest.mark.parametrize(
+    ("declared_in", "expected"),
+    [([HOME, "c1"], {("not_ready", "shop/cart"): 1}), (["c1"], {})],
+    ids=["declared for the clients", "declared only beside the pods"],
+)
+@on_clusters(2)
+async def test_port_that_stops_accepting_warns_until_it_recovers(world, declared_in, expected):
+    world.deploy("cart", {"c1": 2})
+    for cluster in declared_in:
+        declare_admin_port(world, cluster, 9090)
+    await world.begin(settle=40)
+    world.refusing.add(("c1", "cart", 9090))
+    await world.clock.sleep(60)
+    assert await states(world) == expected
+    world.refusing.clear()
+    await world.clock.sleep(60)
+    assert await states(world) == {}
+
+
+@on_clusters(2)
+async def test_metrics_port_that_has_never_accepted_does_not_warn(world):
+    world.deploy("cart", {"c1": 2})
+    for cluster in world.names:
+        declare_admin_port(world, cluster, 9090)
+    world.refusing.add(("c1", "cart", 9090))
+    await world.begin(settle=60)
+    assert await states(world) == {}
+
+
+def request_by_xds(world):
+    world[HOME].local.imports.router.route(ServiceKey(NAMESPACE, "cart"), Output.XDS)
+
+
+async def faulty_routes(world):
+    """Count the routes with a fault in the gauge that the rules of 1.13 read, and in the status."""
+    families = text_string_to_metric_families((await world[HOME].views.scrape()).decode())
+    [gauge] = (family for family in families if family.name == "replicator_routed_services")
+    counted = sum(sample.value for sample in gauge.samples if sample.labels["fault"] == "true")
+    affected = world[HOME].views.explanations.routing.status()["affected"]
+    return counted, sum(group["services"]["count"] for group in affected)
+
+
+@pytest.mark.parametrize("policy", ["keep", "withdraw"])
+@on_clusters(2)
+async def test_import_without_its_namespace_counts_only_once_it_has_xds_clients(world, policy):
+    world.settings = {"stale": {"policy": policy}}
+    world.stores[HOME].remove("Namespace", "", NAMESPACE)
+    world.export_service("cart", {"c1": 2})
+    await world.begin()
+    world.darken("c1")
+    await world.clock.sleep(400)
+    assert (await states(world), await faulty_routes(world)) == ({}, (0, 0))
+    request_by_xds(world)
+    assert await states(world) == {("last_resort", "shop/cart"): 1}
+    assert await faulty_routes(world) == (1, 1)
+
+
+@pytest.mark.parametrize(("has_worked", "state"), [(False, "unproven"), (True, "unserved")])
+@on_clusters(2)
+async def test_xds_clients_of_refusing_pods_page_only_if_the_service_worked(
+    world, has_worked, state
+):
+    world.settings = {"target": {"mode": "none"}}
+    deploy_refusing(world, {"c1": 2}, [] if has_worked else ["c1"])
+    world.refusing.add(("c1", "cart", 8081))
+    await world.begin(settle=40)
+    request_by_xds(world)
+    set_target_port(world, "c1", 8081)
+    await world.clock.sleep(60)
+    assert await states(world) == {(state, "shop/cart"): 1}
+
+
+@on_clusters(2)
+async def test_forgotten_drain_names_more_services_than_a_scrape_can_trace(world):
+    services = [f"s{number}" for number in range(MAX_TRACED + 5)]
+    for service in (*services, "unready"):
+        world.deploy(service, {"c1": 1})
+    make_unready(world, "c1", "unready")
+    await world.begin()
+    decide(world, DRAIN, DRAINED_LAST)
+    await world.clock.sleep(15)
+    unserved = {name for state, name in await states(world) if state == "unserved"}
+    assert unserved == {f"shop/{service}" for service in services}
+
+
+@pytest.mark.parametrize(("local_pods", "state"), [(0, "unproven"), (1, "unserved")])
+@on_clusters(2)
+async def test_only_service_of_a_cluster_that_refuses_pages_only_after_a_loss(
+    world, local_pods, state
+):
+    world.deploy("cart", {HOME: local_pods, "c1": 2})
+    world.refusing.add(("c1", "cart", 8080))
+    await world.begin(settle=40)
+    world.scale(HOME, "cart", 0)
+    await world.clock.sleep(15)
+    assert await states(world) == {(state, "shop/cart"): 1}
+
+
+@pytest.mark.parametrize(
+    ("dead_in", "expected"), [(["c1"], {}), (["c1", "c2"], {("not_ready", "shop/cart"): 1})]
+)
+@on_clusters(3)
+async def test_dead_port_warns_only_if_no_cluster_in_use_serves_it(world, dead_in, expected):
+    world.deploy("cart", {"c1": 2, "c2": 2}, {"affinity": "none"})
+    for cluster in world.names:
+        declare_admin_port(world, cluster, 9090)
+    await world.begin(settle=40)
+    world.refusing |= {(cluster, "cart", 8080) for cluster in dead_in}
+    await world.clock.sleep(60)
+    assert await states(world) == expected

@@ -86,67 +86,68 @@ groups:
         annotations:
           summary: Probes cannot reach zone {{ $labels.zone }} of cluster {{ $labels.cluster }}; traffic avoids it where possible.
           command: replicator doctor
-      # In these two rules, the second term covers the agents before 1.13, which name no service.
-      # Its `unless` avoids a second alert from a newer agent whose target lacks the cluster's labels.
+      # Each service has its own alert, because Alertmanager notifies, routes and silences by labels.
+      # The term after `or` covers only the agents before 1.13, which name no service.
       - alert: ReplicatorServicesOnLastResort
         expr: >-
-          sum without (name, state) (max without (instance, pod) (replicator_service_state{state="last_resort"}))
+          max without (instance, pod, state) (replicator_service_state{state="last_resort"})
           or max without (instance, pod, outcome, fault) (
-          replicator_routed_services{outcome="last_resort",fault="true",local_cluster!=""} > 0
-          or replicator_routed_services{outcome="last_resort",fault="true"} > 0
-          unless ignoring (clusterset, local_cluster, outcome, fault, state, name) replicator_service_state{state="last_resort"}
+          replicator_routed_services{outcome="last_resort",fault="true"} > 0
+          unless ignoring (outcome, fault, version) replicator_build_info{version!~"0[.].*|1[.]([0-9]|1[0-2])[.].*"}
           )
         for: 1m
         keep_firing_for: 2m
         labels: {severity: critical, outcome: last_resort, fault: "true"}
         annotations:
-          summary: "{{ $value }} service(s) have only endpoints that fail probes or are in stale or drained clusters."
-          services: >-
-            {{ range $i, $one := printf "max by (name) (replicator_service_state{state='%s',clusterset='%s',local_cluster='%s'})"
-            "last_resort" $labels.clusterset $labels.local_cluster | query | sortByLabel "name" }}{{ if $i }}, {{ end }}{{ $one.Labels.name }}{{ end }}
+          summary: >-
+            {{ if not $labels.name }}{{ $value }} service(s) have
+            {{- else if eq $labels.name "others" }}{{ $value }} more service(s) have
+            {{- else }}{{ $labels.name }} has{{ end }}
+            only endpoints that fail probes or are in stale or drained clusters.
+          services: "{{ $labels.name }}"
           command: replicator doctor
       - alert: ReplicatorServicesWithoutEndpoints
         expr: >-
-          sum without (name, state) (max without (instance, pod) (replicator_service_state{state="unserved"}))
+          max without (instance, pod, state) (replicator_service_state{state="unserved"})
           or max without (instance, pod, outcome, fault) (
-          replicator_routed_services{outcome="no_endpoints",fault="true",local_cluster!=""} > 0
-          or replicator_routed_services{outcome="no_endpoints",fault="true"} > 0
-          unless ignoring (clusterset, local_cluster, outcome, fault, state, name) replicator_service_state{state="unserved"}
+          replicator_routed_services{outcome="no_endpoints",fault="true"} > 0
+          unless ignoring (outcome, fault, version) replicator_build_info{version!~"0[.].*|1[.]([0-9]|1[0-2])[.].*"}
           )
         for: 1m
         keep_firing_for: 2m
         labels: {severity: critical, outcome: no_endpoints, fault: "true"}
         annotations:
-          summary: "{{ $value }} service(s) have pods, but no endpoint that their clients can use."
-          services: >-
-            {{ range $i, $one := printf "max by (name) (replicator_service_state{state='%s',clusterset='%s',local_cluster='%s'})"
-            "unserved" $labels.clusterset $labels.local_cluster | query | sortByLabel "name" }}{{ if $i }}, {{ end }}{{ $one.Labels.name }}{{ end }}
+          summary: >-
+            {{ if not $labels.name }}{{ $value }} service(s) have
+            {{- else if eq $labels.name "others" }}{{ $value }} more service(s) have
+            {{- else }}{{ $labels.name }} has{{ end }}
+            pods, but no endpoint that clients can use.
+          services: "{{ $labels.name }}"
           command: replicator doctor
       - alert: ReplicatorServicesOnLastResort
-        expr: sum without (name, state) (max without (instance, pod) (replicator_service_state{state="unverified"}))
+        expr: max without (instance, pod, state) (replicator_service_state{state="unverified"})
         for: 1m
         keep_firing_for: 2m
         labels: {severity: critical, outcome: failover, fault: "true"}
         annotations:
-          summary: "{{ $value }} service(s) have failed over to a cluster that has never accepted a probe; the path is unverified."
-          services: >-
-            {{ range $i, $one := printf "max by (name) (replicator_service_state{state='%s',clusterset='%s',local_cluster='%s'})"
-            "unverified" $labels.clusterset $labels.local_cluster | query | sortByLabel "name" }}{{ if $i }}, {{ end }}{{ $one.Labels.name }}{{ end }}
+          summary: >-
+            {{ if eq $labels.name "others" }}{{ $value }} more service(s) have{{ else }}{{ $labels.name }} has{{ end }}
+            failed over to a cluster that has never accepted a probe; the path is unverified.
+          services: "{{ $labels.name }}"
           command: replicator doctor
+      # The window bridges a change of leader, and the moments in which a crashing pod is ready.
       - alert: ReplicatorServicesAtRisk
-        expr: sum without (name) (max without (instance, pod) (replicator_service_state{state=~"no_backup|not_ready|unproven"}))
+        expr: max without (instance, pod) (max_over_time(replicator_service_state{state=~"no_backup|not_ready|unproven"}[2m]))
         for: 10m
-        keep_firing_for: 2m
+        keep_firing_for: 1m
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $value }} service(s)
-            {{ if eq $labels.state "no_backup" }}have pods in other clusters, but cannot fail over to them
-            {{- else if eq $labels.state "not_ready" }}have pods, but no ready one for some or all of their clients
-            {{- else }}use only endpoints that have never accepted a probe{{ end }}.
-          services: >-
-            {{ range $i, $one := printf "max by (name) (replicator_service_state{state='%s',clusterset='%s',local_cluster='%s'})"
-            $labels.state $labels.clusterset $labels.local_cluster | query | sortByLabel "name" }}{{ if $i }}, {{ end }}{{ $one.Labels.name }}{{ end }}
+            {{ if eq $labels.name "others" }}{{ $value }} more service(s) have{{ else }}{{ $labels.name }} has{{ end }}
+            {{ if eq $labels.state "no_backup" }}pods in other clusters, but cannot fail over to them
+            {{- else if eq $labels.state "not_ready" }}pods, but none that is ready and answers, at least on one port or in one IP family
+            {{- else }}only endpoints in use that have never accepted a probe{{ end }}.
+          services: "{{ $labels.name }}"
           command: replicator explain NAMESPACE/SERVICE
       - alert: ReplicatorNodesNotCovered
         expr: max without (instance, pod) (replicator_nodes_not_covered) > 0
@@ -201,8 +202,17 @@ groups:
           summary: Replicated state did not match its signed digest; the last valid state stays in use.
           command: replicator status
       # The window spans the longest wait for a retry. A longer one would prolong a brief error.
+      # An agent's errors stop counting once its retries have succeeded. A standby or a restarted
+      # agent has no errors, so its gauge cannot clear those of the previous leader.
       - alert: ReplicatorWritesRefused
-        expr: sum without (instance, pod) (increase(replicator_materialize_errors_total{reason!="event"}[3m])) > 0
+        expr: >-
+          sum without (instance, pod) (
+          increase(replicator_materialize_errors_total{reason!="event"}[3m])
+          unless (
+          replicator_materialize_errors_total{reason!~"internal|reverted"} > 0
+          and ignoring (reason) replicator_writes_blocked == 0
+          )
+          ) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -96,7 +96,11 @@ class Explanations:
         """The client impact across all services."""
         planner = self.local.imports.planner
         failures = cache(partial(current_failures, self.prober))
-        return RoutingReport(planner, self.replica.decisions, self.clock, failures, self.families())
+        writer = self.local.imports.writer
+        waiting = writer.waiting if writer else {}
+        return RoutingReport(
+            planner, self.replica.decisions, self.clock, failures, self.families(), waiting
+        )
 
     def explain(self, key: ServiceKey, address: str | None) -> Explanation:
         """Explain a service, or one of its addresses. Its internal errors are the first warning."""

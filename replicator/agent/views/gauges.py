@@ -106,7 +106,10 @@ class Gauges:
 
     def _routing(self) -> None:
         metrics, planner = self.metrics, self.local.imports.planner
-        counts = RoutingReport(planner, self.replica.decisions, self.clock).counts()
+        writer = self.local.imports.writer
+        waiting = writer.waiting if writer else {}
+        report = RoutingReport(planner, self.replica.decisions, self.clock, waiting=waiting)
+        counts = report.counts()
         for outcome in RouteOutcome:
             metrics.routed_services.labels(outcome.value, "true").set(counts[outcome, True])
             metrics.routed_services.labels(outcome.value, "false").set(counts[outcome, False])
@@ -196,6 +199,7 @@ class Gauges:
         metrics.withdrawals_held.set(len(local.imports.planner.withdrawals.held))
         if writer is not None:
             metrics.imports_waiting.labels(reason="namespace").set(len(writer.waiting))
+            metrics.writes_blocked.set(len(writer.all_blocked() | writer.last_failed()))
             writes, errors, conflicts = writer.counters()
             for operation, total in writes.items():
                 metrics.set_total(metrics.materialize_writes.labels(operation), total)

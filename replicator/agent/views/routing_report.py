@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from heapq import nsmallest
 from itertools import groupby, islice
@@ -13,6 +13,7 @@ from clusters.clock import Clock
 from clusters.fairness import in_turns, names_in_turns
 from clusters.model import Endpoint, ServiceKey
 from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
+from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
 from replicator.agent.views.member_routes import members_by_cluster
@@ -107,6 +108,8 @@ class RoutingReport:
     failures: Callable[[str], Mapping[VerdictScope, Cause]] = lambda _: {}
     """Returns how the latest probes of a cluster and of its parts have failed."""
     families: UnverifiedFamilies | None = None
+    waiting: Container[ServiceKey] = ()
+    """The services that wait for their namespace."""
 
     def status(self) -> RoutingStatus:
         """Return the ``routing`` part of the status document."""
@@ -284,12 +287,9 @@ class RoutingReport:
         return cluster in strangers and self.path(cluster).unanswered
 
     def _served(self) -> Iterator[tuple[ServiceKey, Output, Summary]]:
-        """Yield the routes that have clients. Slices that shadow mode does not write have none."""
-        writes = self.planner.renderer.writes
-        for key, summaries in self.planner.router.summaries.items():
-            for output, summary in summaries.items():
-                if writes(key) or output in {Output.XDS, Output.DISCOVERY}:
-                    yield key, output, summary
+        for key in self.planner.router.summaries:
+            for output, summary in routes_with_clients(self.planner, self.waiting, key).items():
+                yield key, output, summary
 
     def _routes(self) -> Routes:
         return ((key, summary) for key, _, summary in self._served())

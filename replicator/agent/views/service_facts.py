@@ -31,7 +31,7 @@ from replicator.probing.groups import ServicePort
 from replicator.probing.prober import Prober
 from replicator.probing.refusals import refusing_ports
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
-from replicator.routing.model import DataPath, Output, Reachability, RouteOutcome
+from replicator.routing.model import DataPath, Output, Reachability, Route
 from replicator.routing.reasons import UNREACHABLE_REASONS
 from replicator.routing.uses import ANY_USE, Use, served_uses
 
@@ -84,11 +84,11 @@ class FactReader:
         """Return the IP families and ports for which some clients have no endpoint."""
         return {use for facts in self.read(key) for use in facts.uses - facts.served}
 
-    def would_route_normally(self, key: ServiceKey) -> bool:
-        """Whether the present inputs cause no failover. Recorded routes may lag behind them."""
-        view, router = self._inventory.read(key), self.planner.router
-        routes = (router.preview(view, output).route for output in router.outputs(view))
-        return all(route.summary.outcome is RouteOutcome.NORMAL for route in routes)
+    def present_routes(self, key: ServiceKey) -> list[Route]:
+        """Return the routes for the present inputs. Recorded routes may lag behind them."""
+        view = self._inventory.read(key)
+        router = self.planner.router
+        return [router.preview(view, output).route for output in router.outputs(view)]
 
     def could_fill_gap(self, key: ServiceKey) -> bool:
         """Whether any pod, even an unready or hidden one, has a port or family that is unserved."""
@@ -105,6 +105,19 @@ class FactReader:
         monitor = self._monitors.get(cluster)
         service = monitor and monitor.table.services.get(key)
         return bool(service and service.size)
+
+    def refuses(self, cluster: str, key: ServiceKey) -> bool:
+        """Whether a port of a service refuses probes in a cluster, and has never accepted one."""
+        return any(port.service == key for port in self.refusing.get(cluster, ()))
+
+    def accepted_in(self, key: ServiceKey) -> set[str]:
+        """Return the clusters in which probes remember that a port of a service has accepted."""
+        return {
+            cluster
+            for cluster, monitor in self._monitors.items()
+            if (service := monitor.table.services.get(key))
+            and any(port.ever_accepted for port in service.ports.values())
+        }
 
     def opt_in(self, key: ServiceKey) -> OptInKeys:
         """Say why a service is not exported or not global, for an explanation."""

@@ -13,14 +13,17 @@ from functools import partial
 
 from clusters.fairness import names_in_turns
 from clusters.model import ServiceKey
+from clusters.policy import Affinity
+from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.routing_report import has_fault
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import Survey, failover_obstacle, trace_of
 from replicator.diagnosis.steps import Step, Trace
-from replicator.routing.model import Cause, Output, Reason, RouteOutcome, Summary, VerdictScope
+from replicator.routing.model import Cause, Reason, Route, RouteOutcome, Summary, VerdictScope
 from replicator.routing.uses import Use
 
-MAX_NAMED = 20
+MAX_NAMED = 1000
+"""For each state. The rest share one alert, in which a further service notifies nobody."""
 _ROUTES_PER_STEP = 200
 _SYMPTOMS_PER_STEP = 50
 _IN_NO_POD = frozenset({Step.PORTS, Step.FAMILY})
@@ -36,7 +39,7 @@ class ServiceState(StrEnum):
     UNPROVEN = "unproven"
     """It has never accepted a probe in the clusters that it uses."""
     NOT_READY = "not_ready"
-    """It has pods, but no ready one, at least for a port or an IP family."""
+    """It has pods, but no ready or answering one, at least for a port or an IP family."""
     UNVERIFIED = "unverified"
     """It has failed over to clusters that have never accepted any probe."""
     LAST_RESORT = "last_resort"
@@ -61,13 +64,20 @@ def _chosen(
 class ServiceStates:
     """The worst state of each service. Create one for each scrape.
 
-    The scrapes share ``usual_gaps``: the ports and IP families that each service lacked when its
-    routes were last normal. Deleted pods no longer show that they lacked them too.
+    The scrapes share ``usual_gaps``: the ports and IP families that each service lacked before a
+    failover could explain that. Deleted pods no longer show that they lacked them too.
     """
 
     def __init__(self, reader: FactReader, usual_gaps: dict[ServiceKey, set[Use]]) -> None:
         self._reader, self._planner, self._router = reader, reader.planner, reader.planner.router
         self._usual_gaps = usual_gaps
+        self._dead_ports = {
+            (cluster, scope.service)
+            for cluster, path in self._router.paths.items()
+            for scope, verdict in path.verdicts.items()
+            if scope.port and verdict.unreachable
+        }
+        """Each cluster and service with a port that has stopped answering beside a working one."""
         self.found: dict[ServiceKey, ServiceState] = {}
 
     def examine(self) -> Iterator[None]:
@@ -110,6 +120,8 @@ class ServiceStates:
         for key, usual in list(self._usual_gaps.items()):
             gaps = self._router.defects.attempt("tracing", key, partial(self._reader.gaps, key))
             usual.intersection_update(gaps or ())
+            if not usual:
+                self._usual_gaps.pop(key, None)
             yield
 
     def series(self) -> Iterator[tuple[str, str, int]]:
@@ -126,18 +138,15 @@ class ServiceStates:
         if state is not None:
             self.found[key] = max(state, self.found.get(key, state), key=_SEVERITY.__getitem__)
 
-    def _routes(self, key: ServiceKey) -> list[Summary]:
-        """Return the routes that have clients."""
-        is_written = self._planner.renderer.writes(key) and key not in self._reader.waiting
-        routes = self._router.summaries.get(key, {}).items()
-        return [one for out, one in routes if is_written or out in {Output.XDS, Output.DISCOVERY}]
+    def _routes(self, key: ServiceKey) -> Collection[Summary]:
+        return routes_with_clients(self._planner, self._reader.waiting, key).values()
 
     def _is_normal(self, key: ServiceKey) -> bool:
         return all(route.outcome is RouteOutcome.NORMAL for route in self._routes(key))
 
     def _of_route(self, key: ServiceKey, route: Summary) -> ServiceState | None:
         if route.outcome is RouteOutcome.NO_ENDPOINTS:
-            if has_fault(route):
+            if has_fault(route) or self._drains_ready_pods(key, route):
                 return ServiceState.UNSERVED
             has_pods = Reason.NO_READY_ENDPOINTS in route.causes.values()
             return ServiceState.NOT_READY if has_pods else None
@@ -147,7 +156,15 @@ class ServiceStates:
             is_dark = all(self._is_unverified(name) for name in route.active)
             pages = is_dark and self._has_failed_over(key, route)
             return ServiceState.UNVERIFIED if pages else ServiceState.UNPROVEN
+        if all((name, key) in self._dead_ports for name in route.active):
+            return ServiceState.NOT_READY  # No page, because a closed metrics port looks the same.
         return ServiceState.NO_BACKUP if self._lacks_backup(key, route) else None
+
+    def _drains_ready_pods(self, key: ServiceKey, route: Summary) -> bool:
+        """A trace finds that too, but one drain can stop more services than are traced."""
+        drained = (name for name, reason in route.causes.items() if reason is Reason.DRAINED)
+        indexes = self._reader.indexes
+        return any(name in indexes and indexes[name].shows_ready(key) for name in drained)
 
     def _is_unverified(self, cluster: str) -> bool:
         path = self._router.paths.get(cluster)
@@ -163,6 +180,8 @@ class ServiceStates:
 
     def _has_failed_over(self, key: ServiceKey, route: Summary) -> bool:
         """Whether another cluster should be serving too. Without a preference, no route says so."""
+        if all(self._reader.refuses(name, key) for name in route.active):
+            return self._has_worked(key)
         here, left = self._router.local_cluster, {*route.unfit, *route.emptied}
         if route.outcome is not RouteOutcome.NORMAL or left - {here}:
             return True
@@ -197,30 +216,59 @@ class ServiceStates:
         if found.step == Step.NOT_IMPORTED and not self._planner.renderer.writes(key):
             return None  # In shadow mode, other software may serve the clients.
         step = found.step
+        if step == Step.REFUSED:  # A policy that rejects only the probes looks the same.
+            return ServiceState.UNSERVED if self._has_worked(key) else ServiceState.UNPROVEN
         if found.clients and step not in _DECLARED_IN_VAIN and not self._reader.could_fill_gap(key):
             step = Step.PORTS  # A trace names an excluded cluster first, even if it would not help.
         if not found.clients or step not in _DECLARED_IN_VAIN:
             return ServiceState.UNSERVED
+        return self._of_gaps(key, step)
+
+    def _has_worked(self, key: ServiceKey) -> bool:
+        """Whether a service whose pods refuse every probe had served its clients before."""
+        return any(map(self._shows_earlier_success, self._reader.present_routes(key)))
+
+    def _shows_earlier_success(self, route: Route) -> bool:
+        """Whether a service has accepted a probe, or has lost a cluster that did not refuse too.
+
+        A standby's answers prove nothing, and no backup matters while the local pods suffice.
+        """
+        summary = route.summary
+        here = self._router.local_cluster
+        accepted = self._reader.accepted_in(route.key)
+        prefers_local = route.policy.affinity is Affinity.LOCAL
+        if prefers_local and summary.outcome is RouteOutcome.NORMAL and here in summary.active:
+            return here in accepted
+        if accepted.difference(summary.standby):
+            return True
+        # The local cluster is also a cause if it has never had pods.
+        lost = {*summary.emptied, *summary.unfit, *(summary.causes.keys() - {here})}
+        return not all(self._reader.refuses(cluster, route.key) for cluster in lost)
+
+    def _of_gaps(self, key: ServiceKey, step: str) -> ServiceState:
+        """Judge the ports and IP families that lack endpoints while others have some."""
         gaps = self._reader.gaps(key)
-        if self._is_normal(key) and self._reader.would_route_normally(key):
+        if any(self._may_have_lost(key, route, step) for route in self._routes(key)):
+            is_usual = gaps <= self._usual_gaps.get(key, set())
+            return ServiceState.NOT_READY if is_usual else ServiceState.UNSERVED
+        present = (route.summary for route in self._reader.present_routes(key))
+        if not any(self._may_have_lost(key, route, step) for route in present):
             self._usual_gaps[key] = gaps
-        is_new = not gaps <= self._usual_gaps.get(key, set())
-        if is_new and any(self._may_have_lost(key, route, step) for route in self._routes(key)):
-            return ServiceState.UNSERVED
         return ServiceState.NOT_READY
 
     def _may_have_lost(self, key: ServiceKey, route: Summary, step: str) -> bool:
         """Whether a failover may have left a port or an IP family behind.
 
-        It has not if the pods that it left are still listed, and lack that port or family too.
+        If no listed pod has it, that takes a cluster whose pods this leader saw being deleted.
         """
         if route.outcome is RouteOutcome.NORMAL:
             return False
         if step not in _IN_NO_POD:
             return True
-        if not route.causes:  # The service prefers remote pods, but none is usable.
-            hiding = (name for name, one in self._reader.indexes.items() if one.hides_ready(key))
-            listed = {*route.unfit, *hiding}
-            return not listed or not listed.issuperset(route.emptied)
-        has_left_local_pods = Reason.NO_READY_ENDPOINTS in route.causes.values()
-        return has_left_local_pods and not self._planner.inventory.source.local(key).endpoints
+        lacks_local_pods = not self._planner.inventory.source.local(key).endpoints
+        has_left_local = lacks_local_pods and Reason.NO_READY_ENDPOINTS in route.causes.values()
+        if route.causes and not has_left_local:
+            return False  # The pods that this failover has left are still listed.
+        hiding = (name for name, index in self._reader.indexes.items() if index.hides_ready(key))
+        still_listed = {*route.unfit, *hiding}
+        return not still_listed.issuperset(route.emptied)

@@ -12,6 +12,7 @@ from itertools import chain, islice, zip_longest
 
 from clusters.fairness import in_turns
 from clusters.model import Endpoints, ExportValidity, ServiceKey
+from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.service_facts import FactReader
 from replicator.controllers.coverage_gaps import UNPROTECTED, UNSERVED
 from replicator.diagnosis.steps import Step, Trace, not_exported
@@ -109,9 +110,7 @@ class Survey:
         return found
 
     def _has_clients(self, key: ServiceKey) -> bool:
-        outputs = self._summaries.get(key, {})
-        is_written = self._planner.renderer.writes(key) and key not in self._reader.waiting
-        return any(is_written or output in {Output.XDS, Output.DISCOVERY} for output in outputs)
+        return bool(routes_with_clients(self._planner, self._reader.waiting, key))
 
     def _is_left_empty(self, key: ServiceKey) -> bool:
         """Whether a Service has no ready pod, and the agent adds no endpoints to it."""
