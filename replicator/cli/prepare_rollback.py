@@ -13,7 +13,7 @@ from clusters.model import MANAGED_BY, Manifest
 from clusters.names import LABEL_MANAGED_BY, MULTICLUSTER_GROUP, reference, texts
 from clusters.policy import AFFINITY, BACKEND, FAILOVER, MIN_READY
 from clusters.slices.compat import in_format_1_0
-from replicator.console.cluster_access import AGENTS, NAMESPACE, kubectl
+from replicator.console.cluster_access import AGENTS, NAMESPACE, kubectl, not_deleted
 from replicator.console.output import say
 from replicator.errors import CheckFailedError
 
@@ -36,6 +36,15 @@ def _send(context: str | None, items: Sequence[Manifest], *command: str) -> None
     if items:
         document = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
         kubectl(context, *command, "--filename=-", given=document)
+
+
+def _delete(context: str | None, slices: Sequence[Manifest], selector: str) -> None:
+    """Delete some of the slices that ``selector`` matches, and check that they are gone."""
+    _send(context, slices, "delete", "--ignore-not-found", "--wait=false")
+    options = "--all-namespaces", selector, "--output=jsonpath={.items[*].metadata.uid}"
+    uids = set(kubectl(context, "get", "endpointslices.discovery.k8s.io", *options).split())
+    if remaining := [manifest for manifest in slices if manifest["metadata"].get("uid") in uids]:
+        raise not_deleted([str(reference(manifest)) for manifest in remaining])
 
 
 def newer_annotations(manifest: Manifest) -> Iterator[str]:
@@ -109,7 +118,7 @@ def prepare_rollback(
         _send(context, [old for _, old in pairs if reference(old) not in existing], "create")
         _send(context, [old for _, old in pairs if reference(old) in existing], "replace")
         renamed = [new for new, old in pairs if reference(new) != reference(old)]
-        _send(context, renamed, "delete", "--ignore-not-found", "--wait=false")
+        _delete(context, renamed, managed)
     done = "would be" if dry_run else "were"
     say(f"{len(pairs)} of {len(slices)} EndpointSlices {done} converted to format 1.0.")
 

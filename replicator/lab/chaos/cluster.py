@@ -16,13 +16,24 @@ import aiohttp
 
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
-from replicator.console.cluster_access import AGENTS, LEADING, forward, kubectl
+from replicator.console.cluster_access import (
+    AGENTS,
+    LEADING,
+    forward,
+    kubectl,
+    kubectl_command,
+    not_deleted,
+)
 from replicator.console.kubectl_process import ErrorOutput, kill_with_descendants
 from replicator.errors import InputError, ReplicatorError, UnreachableError
 
 _STATUS_SECONDS, _API_SECONDS = 3.0, 2.0
 """Timeouts of requests to the agent and to the API server."""
 _CLAIMS = "jsonpath={.items[*].spec.volumes[*].persistentVolumeClaim.claimName}"
+_DELETION_TIMES = (
+    "--no-headers",
+    "--output=custom-columns=NAME:.metadata.name,DELETED:.metadata.deletionTimestamp",
+)
 
 
 class Cluster:
@@ -68,10 +79,24 @@ class Cluster:
         return None
 
     async def kill(self, *, all_of_them: bool) -> None:
-        """Force-delete the leader's pod, or all agent pods."""
+        """Force-delete the leader's pod, or all agent pods, or raise :class:`UnreachableError`."""
+        await asyncio.to_thread(self._delete_pods, AGENTS if all_of_them else LEADING)
+
+    def _delete_pods(self, selector: str) -> None:
         now = "--grace-period=0", "--force", "--wait=false"
-        selector = AGENTS if all_of_them else LEADING
-        await asyncio.to_thread(self.of_agents, "delete", selector, *now)
+        deleted = self.of_agents("delete", selector, *now, "--output=name").split()
+        if not deleted:
+            message = f"kubectl deleted no pod with the labels {selector} in {self.name}"
+            cure = f"check `kubectl get pods --namespace {self._namespace} --show-labels`"
+            raise UnreachableError(message, cure=cure, code="kubectl")
+        self._require_deleted(*deleted, "--namespace", self._namespace)
+
+    def _require_deleted(self, *objects: str) -> None:
+        """Fail if an object remains that is not being deleted, given arguments of ``get``."""
+        table = kubectl(self._context, "get", *objects, "--ignore-not-found", *_DELETION_TIMES)
+        rows = map(str.split, table.splitlines())
+        if remaining := [row[0] for row in rows if row[1:] == ["<none>"]]:
+            raise not_deleted(remaining)
 
     def make(self, namespace: str, items: Sequence[Mapping[str, Any]]) -> None:
         """Create a namespace with these objects. Raise :class:`InputError` if it exists."""
@@ -93,15 +118,16 @@ class Cluster:
         """Delete the namespace if this object created it, waiting up to a minute."""
         if self._made is not None:
             kubectl(self._context, "delete", "namespace", self._made, "--timeout=60s")
+            self._require_deleted("namespace", self._made)
             self._made = None
 
     async def open(self, socket: Path) -> None:
         """Start ``kubectl proxy`` on ``socket``."""
-        command = "--context", self._context, "proxy", f"--unix-socket={socket}"
+        arguments = "proxy", f"--unix-socket={socket}", "--append-server-path"
         # The proxy logs in at its first request, and again when the token expires.
         errors = self._exits.enter_context(ErrorOutput())
         self._proxy = await asyncio.create_subprocess_exec(
-            *("kubectl", *command, "--append-server-path"),
+            *kubectl_command(self._context, arguments),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=errors.descriptor,

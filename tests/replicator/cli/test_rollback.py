@@ -63,3 +63,14 @@ def test_a_dry_run_names_the_settings_that_earlier_versions_reject(cluster, caps
     lines = [line for line in done.out.splitlines() if line.startswith("ConfigMap/")]
     assert len(lines) == len(named)
     assert all(part in line for part, line in zip(named, lines, strict=True))
+
+
+def test_prepare_rollback_fails_if_kubectl_leaves_the_old_slices(cluster, capsys, monkeypatch):
+    uid = cluster["endpointslices"][0]["metadata"]["uid"]
+    answer = rollback.kubectl
+
+    def kubectl(context, *arguments, given=None):
+        return uid if "uid" in arguments[-1] else answer(context, *arguments, given=given)
+
+    monkeypatch.setattr(rollback, "kubectl", kubectl)
+    assert "but left EndpointSlice/shop/" in run(capsys, "--context=east", "prepare-rollback").error
