@@ -60,6 +60,8 @@ class ClusterHealth:
     """The watch tasks that keep crashing, which makes ``/healthz`` return 500."""
     partial: bool = False
     """Part of the source has never been readable, so a missing service may still exist."""
+    overdue: frozenset[str] = frozenset()
+    """The custom resources that have never been listed, and for which the start did not wait."""
 
     @property
     def counters(self) -> dict[str, int]:
@@ -70,6 +72,11 @@ class ClusterHealth:
     def synced(self) -> bool:
         """Whether every resource has completed its initial list."""
         return all(resource.synced for resource in self.resources)
+
+    @property
+    def synced_or_overdue(self) -> bool:
+        """Whether every resource has completed its initial list, apart from overdue ones."""
+        return all(resource.synced or resource.name in self.overdue for resource in self.resources)
 
 
 class Observer(Protocol):

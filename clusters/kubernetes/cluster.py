@@ -27,7 +27,7 @@ from clusters.base import (
     ResourceHealth,
     discard,
 )
-from clusters.clock import Clock, give_way
+from clusters.clock import Clock, give_way, race
 from clusters.counters import Count, Series
 from clusters.errors import ClusterError, ClusterUnavailableError, ManifestError
 from clusters.kubernetes.api_errors import refusal
@@ -62,6 +62,8 @@ from clusters.settings import SYSTEM_NAMESPACE, ExportMode, NamespaceFilter
 
 _MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 _METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+_CUSTOM_LIST_SECONDS = 3.0
+"""How long a start waits for the custom resources, once all others are listed."""
 _NOT_READY = frozenset({"api_forbidden", "api_unauthorized"})
 _log = structlog.get_logger()
 
@@ -100,6 +102,7 @@ class KubernetesCluster:
         self._supervisor = Supervisor(clock, deaths=settings.deaths, within=settings.deaths_within)
         self._counters: Counter[Series] = Counter()
         self._lists = asyncio.Lock()
+        self._built_in_synced = asyncio.Event()
         self._synced = asyncio.Event()
         self._local: KeySink = discard
         self._owned: KeySink = discard
@@ -243,8 +246,15 @@ class KubernetesCluster:
                         name=f"watch {machine.resource.name}",
                     )
                 group.create_task(self._writer.run())
+                group.create_task(self._stop_waiting_for_custom_resources())
         finally:
             self._local = self._owned = self._usable = discard
+
+    async def _stop_waiting_for_custom_resources(self) -> None:
+        await self._built_in_synced.wait()
+        if not self._synced.is_set():
+            await race(self._synced.wait(), self._clock.sleep(_CUSTOM_LIST_SECONDS))
+            self._synced.set()
 
     async def wait_synced(self) -> None:
         await self._synced.wait()
@@ -295,10 +305,12 @@ class KubernetesCluster:
         )
         for reflector in self._reflectors:
             counters.update(reflector.machine.counters)
+        overdue = self._unlisted() if self._synced.is_set() else []
         return ClusterHealth(
             resources=tuple(_health(one.machine, now, failed) for one in self._reflectors),
             totals=counters,
             failed_tasks=failed,
+            overdue=frozenset(resource.name for resource in overdue),
         )
 
     # ---- watching ------------------------------------------------------------------------------
@@ -310,7 +322,8 @@ class KubernetesCluster:
             machine,
             clock=self._clock,
             settings=watch,
-            lists=self._lists,
+            # A hanging list of a custom resource must not hold up the others.
+            lists=asyncio.Lock() if resource.is_custom else self._lists,
             sink=self,
             confirm=self._verify_cluster_uid,
         )
@@ -366,8 +379,15 @@ class KubernetesCluster:
         self._handle_change(resource, touched)
 
     def progressed(self) -> None:
-        if all(reflector.machine.synced for reflector in self._reflectors):
+        unlisted = self._unlisted()
+        if all(resource.is_custom for resource in unlisted):
+            self._built_in_synced.set()
+        if not unlisted:
             self._synced.set()
+
+    def _unlisted(self) -> list[Resource]:
+        machines = (reflector.machine for reflector in self._reflectors)
+        return [machine.resource for machine in machines if not machine.synced]
 
     def _handle_change(self, resource: Resource, touched: Touched) -> None:
         for error in touched.errors:

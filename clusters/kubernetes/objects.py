@@ -33,6 +33,11 @@ class Resource:
     optional: bool = False
     """If True, a server that does not serve the resource (404) still counts as synced."""
 
+    @property
+    def is_custom(self) -> bool:
+        """Whether a CRD defines it, whose conversion webhook can fail while the server works."""
+        return self.optional and bool(self.group)
+
     def path(self, version: str) -> str:
         """Path of the collection in one API version."""
         root = f"/apis/{self.group}/{version}" if self.group else f"/api/{version}"

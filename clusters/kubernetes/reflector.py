@@ -21,6 +21,7 @@ from clusters.kubernetes.api_errors import Trouble
 from clusters.kubernetes.client import (
     ApiRefusedError,
     ApiSession,
+    ApiTimeoutError,
     InvalidResponseError,
     ResponseTooLargeError,
     StreamBrokenError,
@@ -63,7 +64,7 @@ class Reflector:
         sink: Sink,
         confirm: Callable[[], Awaitable[None]],
     ) -> None:
-        """``lists`` is a shared lock that allows one list at a time per API server.
+        """``lists`` is a lock that allows one list at a time among the resources that share it.
 
         ``confirm`` raises ClusterError if the server now belongs to a different cluster.
         """
@@ -132,11 +133,14 @@ class Reflector:
             except InvalidResponseError:
                 self.machine.unreadable(self._now)
             except ClusterError as error:
-                self.machine.unreachable(error, self._now)
+                self._unanswered(error)
             else:
                 listing = self.machine.page(document, self._now)
                 if listing is not None:
                     await self._listed(listing)
+
+    def _unanswered(self, error: ClusterError) -> None:
+        self.machine.unreachable(error, self._now, timed_out=isinstance(error, ApiTimeoutError))
 
     async def _listed(self, listing: Listing) -> None:
         changed = await self._sink.listed(self.machine.resource, listing)
@@ -184,7 +188,7 @@ class Reflector:
             if self._apply_events(decoder.finish()):
                 self.machine.ended(self._now, clean=False)
         except ClusterError as error:
-            self.machine.unreachable(error, self._now)
+            self._unanswered(error)
         else:
             if reached_end and self._apply_events(decoder.finish()):
                 self.machine.ended(self._now, clean=True)

@@ -7,13 +7,13 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from clusters.base import Apply, Cluster
+from clusters.base import Apply, Cluster, ClusterHealth
 from clusters.clock import Clock, give_way
 from clusters.companion_marks import Companion
 from clusters.concurrency import Concurrency
 from clusters.defects import Defects
 from clusters.model import Endpoints, ExportValidity, Priority, ServiceKey, SliceChange
-from clusters.settings import NamespaceFilter
+from clusters.settings import ExportMode, NamespaceFilter
 from clusters.work_queue import WorkQueue
 from crdt import Change
 from replicator.agent.cilium import CiliumCheck
@@ -34,6 +34,7 @@ from replicator.controllers.remote_view import RemoteView
 from replicator.controllers.renderers import Renderer
 from replicator.controllers.shadow import Shadow
 from replicator.controllers.switches import WriteCheck
+from replicator.controllers.unknown_exports import UnknownExports
 from replicator.late import Late
 from replicator.metrics import Metrics
 from replicator.origins.elements import endpoint_prefix
@@ -56,6 +57,15 @@ def _shadow_of(
         return None
     canary = NamespaceFilter(config.target.canary) if config.target.canary else None
     return lambda renderer: Shadow(renderer, canary, target.owned, clock, metrics.observe_shadow)
+
+
+def _unknown_exports_of(config: Config, source: Cluster, clock: Clock) -> UnknownExports | None:
+    """Return None if ServiceExports do not select the services to export."""
+    if config.source.export is not ExportMode.SERVICE_EXPORT:
+        return None
+    # With node ports, every export also needs its companion.
+    has_evidence = config.target.mode == "mcs" and config.source.advertise == "pods"
+    return UnknownExports(source, clock, config.target.namespaces if has_evidence else None)
 
 
 class ImportPipeline:
@@ -92,6 +102,7 @@ class ImportPipeline:
         self._listed: dict[ServiceKey, None] = {}
         """Local services of the first lists. Only all lists together show which are shared."""
         self._specs = LocalSpecs()
+        self.unknown_exports = _unknown_exports_of(config, self._source, clock)
         files = config.target_directory is not None
         settings = InventorySettings(
             cluster=config.cluster,
@@ -188,12 +199,18 @@ class ImportPipeline:
             if self.writer is not None:
                 group.create_task(self.writer.run())
             if self.companions is not None:
-                group.create_task(self.defects.keep("storing node ports", self.companions.run))
+                group.create_task(self._run_companions(self.companions))
             settings = self.inventory.settings
             if settings.mcs and settings.fallback and not settings.files:
                 cluster = cast("KubernetesCluster", self._source)
                 check = partial(self.cilium.run, cluster.api_resources)
                 group.create_task(self.defects.keep("detecting Cilium", check))
+
+    async def _run_companions(self, companions: Companions) -> None:
+        """Wait for the ServiceExports, or their services would lose their companions."""
+        if self.unknown_exports is not None:
+            await self.unknown_exports.resolved()
+        await self.defects.keep("storing node ports", companions.run)
 
     def local_changed(self, key: ServiceKey) -> None:
         """Reroute a service whose local endpoints or annotations changed."""
@@ -286,7 +303,8 @@ class ImportPipeline:
     def review(self) -> None:
         """Apply the changes that time causes; called on every tick."""
         now = self._clock.monotonic()
-        if self._mode == "mcs" and (now >= self._next_crd_poll or not self.inventory.listed):
+        is_starting = not self.inventory.listed or self.inventory.lacks_custom_resources
+        if self._mode == "mcs" and (now >= self._next_crd_poll or is_starting):
             self._next_crd_poll = now + _CRD_POLL_SECONDS
             self.defects.step("checking for the ServiceImport CRD", self._poll_import_crd)
         if self._unread:
@@ -318,8 +336,10 @@ class ImportPipeline:
 
     def _poll_import_crd(self) -> None:
         """Reroute all services when the optional ServiceImport CRD appears or disappears."""
-        resources = () if self._target is None else self._target.health().resources
-        served = any(one.name == "serviceimports" and one.served for one in resources)
+        health = ClusterHealth() if self._target is None else self._target.health()
+        served = any(one.name == "serviceimports" and one.served for one in health.resources)
+        # Without the local ServiceExports, a plan would remove this cluster from its imports.
+        served = served and not health.overdue
         if served != self.inventory.imports_served:
             self.inventory.imports_served = served
             self.write_all()

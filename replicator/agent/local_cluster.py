@@ -82,6 +82,7 @@ class LocalCluster:
             metrics.reconcile_seconds.labels("export").observe,
             advertiser=self.imports.companions,
             defects=self.imports.defects,
+            unknown_exports=self.imports.unknown_exports,
         )
         exporter.bind(self.exporter)
         if self.imports.companions is not None:

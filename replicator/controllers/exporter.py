@@ -20,6 +20,7 @@ from clusters.defects import Defects, Uncontained, fatal
 from clusters.errors import ClusterError
 from clusters.model import Endpoints, LocalService, ServiceKey
 from clusters.work_queue import WorkQueue
+from replicator.controllers.unknown_exports import UnknownExports
 from replicator.origins.elements import (
     MOST_UNREADABLE,
     elements_of,
@@ -98,6 +99,7 @@ class Exporter:
         *,
         advertiser: Advertiser | None,
         defects: Defects | None = None,
+        unknown_exports: UnknownExports | None = None,
     ) -> None:
         """``on_change`` is called after a reconcile that changed the origin; it must not block.
 
@@ -119,6 +121,9 @@ class Exporter:
         """The services that a bug keeps out of the first state. Peers keep their last endpoints."""
         self.kept: set[ServiceKey] = set()
         """The journal's services that stay published while part of the source is unreadable."""
+        self._unknown_exports = unknown_exports
+        self._frozen: set[ServiceKey] = set()
+        """The journal's services that stay as they are until the ServiceExports are listed."""
         self.synced = asyncio.Event()
         """Set once every service has been reconciled."""
         self.changes = 0
@@ -127,6 +132,8 @@ class Exporter:
     async def run(self) -> None:
         """Reconcile all services after the initial list, then follow changes until cancelled."""
         await self._cluster.wait_synced()
+        if self._unknown_exports is not None:
+            await self._freeze(self._unknown_exports)
         if self._advertiser is not None:
             await self._advertiser.prepared()
         self.kept = self._unaccounted()
@@ -139,8 +146,26 @@ class Exporter:
         self._on_change()
         if self.kept:
             await self._keep_while_partial()
+        elif self._frozen and self._unknown_exports is not None:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._follow())
+                await self._thaw(self._unknown_exports)
         else:
             await self._follow()
+
+    async def _freeze(self, unknown_exports: UnknownExports) -> None:
+        """Wait until the journal has every service that may be exported, and keep those."""
+        stated = set(self._own.stated_services)
+        while not stated.issuperset(candidates := unknown_exports.candidates()):
+            await self._clock.sleep(_PARTIAL_SECONDS)
+        if unknown_exports.pending:
+            unexported = {key for key in stated if self._cluster.local(key).export is None}
+            self._frozen = candidates | unexported
+
+    async def _thaw(self, unknown_exports: UnknownExports) -> None:
+        await unknown_exports.resolved()
+        self.queue.add_all(sorted(self._frozen))
+        self._frozen = set()
 
     def _unaccounted(self) -> set[ServiceKey]:
         """Return the journal's services that may be in a part of the source that is unreadable."""
@@ -206,6 +231,8 @@ class Exporter:
                     self._own.state(None, stated, self._clock.wall_ns())
 
     def _reconcile(self, key: ServiceKey) -> None:
+        if key in self._frozen:
+            return
         try:
             local = self._cluster.local(key)
         except ClusterError as error:

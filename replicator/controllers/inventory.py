@@ -91,6 +91,8 @@ class Inventory:
         slices decide, so that a new leader neither removes nor introduces them."""
         self.listed = False
         """Whether the source and the target have been listed and our slices indexed."""
+        self.lacks_custom_resources = False
+        """Whether the ServiceExports or ServiceImports are still unknown despite :attr:`listed`."""
         self.unreachable: frozenset[str] = frozenset()
         """The clusters that probes have found to be down."""
         self.in_pod_cidr: Callable[[str], bool] | None = None
@@ -220,11 +222,14 @@ class Inventory:
 
     def review(self, now: float) -> list[str]:
         """Update staleness; return the clusters whose services must be routed again."""
-        if not self.listed and all(c.health().synced for c in (self.source, self.target) if c):
+        clusters = filter(None, (self.source, self.target))
+        if not self.listed and all(cluster.health().synced_or_overdue for cluster in clusters):
             for key in () if self.target is None else self.target.owned_services():
                 self.defects.attempt("indexing slices", key, partial(self._index_slices, key))
             self.staleness.acquaintance.presume(self.written_clusters())
-            self.listed = True
+            self.listed = self.lacks_custom_resources = True
+        if self.lacks_custom_resources:
+            self.lacks_custom_resources = bool(self.source.health().overdue)
         remembered = (*self.written_clusters(), *self.staleness.silent_since)
         heard_at: dict[str, float | None] = {
             name: None for name in remembered if not self.others.dropped(name)

@@ -93,6 +93,8 @@ class ApiServer:
         """Pairs of the labels of objects that cannot be stored, and the status code."""
         self.hanging_webhooks = {}
         """The failure policy in each namespace whose webhook for slices never answers."""
+        self.broken_kinds = {}
+        """Whether reading such a kind ``fails`` or ``hangs`` in a webhook, or ``is throttled``."""
         self.events = []
         """The created Events, which are not in the store."""
         self.on_write = []
@@ -109,6 +111,9 @@ class ApiServer:
 
     async def handle(self, request: _Request) -> _Response:
         """Answer a request. A write that was sent is applied even if its client dies."""
+        for kind in self.broken_kinds:
+            if request.method == "GET" and request.path.endswith(f"/{kind.lower()}s"):
+                return await self._unconverted(kind, is_watch="watch" in (request.query or {}))
         return await asyncio.shield(self._handle(request)) or _connection_reset()
 
     async def _handle(self, request: _Request) -> _Response | None:
@@ -147,6 +152,19 @@ class ApiServer:
                 observer(subject, sent_at)
         await self._clock.sleep(self._latency())
         return None if "lost" in modes else response
+
+    async def _unconverted(self, kind: str, *, is_watch: bool) -> _Response:
+        """A watch needs the cache, which cannot fill. A paginated list is read from etcd."""
+        await self._clock.sleep(self._latency())
+        is_throttled = self.broken_kinds[kind] == "is throttled"
+        if is_watch or is_throttled:
+            message = "too many requests" if is_throttled else "storage is (re)initializing"
+            response = _refusal(429, _REASONS["429"], message)
+            response.headers["Retry-After"] = "30"
+            return response
+        if self.broken_kinds[kind] == "hangs":
+            await self._clock.sleep(60)
+        return _refusal(500, _REASONS["500"], f"conversion webhook for {kind} failed")
 
     def _latency(self) -> float:
         return self._rng.uniform(0.001, 0.009)

@@ -1,0 +1,136 @@
+"""A custom resource that the API server cannot serve delays no other, and withdraws nothing."""
+
+import shutil
+
+import pytest
+
+from testbed.virtual.api_server_harness import ApiServerHarness
+from testbed.virtual.virtual_loop import in_virtual_time
+from testbed.world.kubernetes import KubeProxy
+
+KINDS = pytest.mark.parametrize(
+    "kinds", ["ServiceExport", "ServiceImport", "ServiceExport ServiceImport"]
+)
+FAULTS = pytest.mark.parametrize("fault", ["fails", "hangs"])
+
+
+def break_webhook(agents, kinds, fault="fails"):
+    agents.apis["fjord"].broken_kinds = dict.fromkeys(kinds.split(), fault)
+    agents.apis["fjord"].end_watches()
+
+
+def backends(agents, cluster):
+    return {
+        address for address, _ in KubeProxy(agents.stores[cluster]).backends("cart", "IPv4", "http")
+    }
+
+
+def pod(agents, cluster):
+    return agents.addresses(cluster, "cart")[0]
+
+
+def imported_objects(agents):
+    """Return the version of each object of ledger's imports, in both clusters."""
+    return {
+        (cluster, kind, manifest["metadata"]["name"]): manifest["metadata"]["resourceVersion"]
+        for cluster, store in agents.stores.items()
+        for kind in ("ServiceImport", "Service", "EndpointSlice")
+        for manifest in store.list(kind)
+        if "ledger" in str(manifest["metadata"])
+    }
+
+
+async def deploy(agents, *, with_export=True):
+    for cluster in agents.names:
+        agents.deploy(cluster, "cart")
+    if with_export:
+        agents.deploy("fjord", "ledger", annotations={}, export=True)
+    await agents.settle(20)
+
+
+async def fails_over_here(agents):
+    agents.deploy("fjord", "cart", pod="unready")
+    await agents.clock.sleep(1)
+    has_failed_over = backends(agents, "fjord") == {pod(agents, "mesa")}
+    agents.deploy("fjord", "cart")
+    await agents.clock.sleep(12)
+    return has_failed_over
+
+
+async def tells_peers(agents):
+    agents.deploy("mesa", "cart", pod=None)
+    agents.deploy("fjord", "cart", addresses=["10.1.9.9"])
+    await agents.clock.sleep(1)
+    is_told = backends(agents, "mesa") == {"10.1.9.9"}
+    for cluster in agents.names:
+        agents.deploy(cluster, "cart")
+    await agents.clock.sleep(12)
+    return is_told
+
+
+@KINDS
+@FAULTS
+@in_virtual_time
+async def test_a_running_agent_keeps_following_a_global_service(folder, kinds, fault):
+    async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:
+        await deploy(agents)
+        break_webhook(agents, kinds, fault)
+        for _ in range(8):
+            assert await fails_over_here(agents)
+            assert await tells_peers(agents)
+
+
+@in_virtual_time
+async def test_a_429_from_priority_and_fairness_still_slows_every_watch(folder):
+    async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:
+        await deploy(agents)
+        api = agents.apis["fjord"]
+        break_webhook(agents, "ServiceExport", "is throttled")
+        await agents.clock.sleep(5)
+        api.end_watches()
+        await agents.clock.sleep(1)
+        assert not await fails_over_here(agents)
+
+
+@KINDS
+@FAULTS
+@pytest.mark.parametrize("journal", ["kept", "lost"])
+@in_virtual_time
+async def test_a_new_agent_fails_over_and_changes_no_import(folder, kinds, fault, journal):
+    async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:
+        await deploy(agents)
+        before = imported_objects(agents)
+        assert {cluster for cluster, kind, _ in before if kind == "EndpointSlice"} == {
+            *agents.names
+        }
+        await agents.stop("fjord")
+        if journal == "lost":
+            shutil.rmtree(folder / "fjord" / "state")
+        break_webhook(agents, kinds, fault)
+        await agents.settle(15)
+        assert await fails_over_here(agents)
+        must_wait = journal == "lost" and "ServiceExport" in kinds
+        assert await tells_peers(agents) is not must_wait
+        assert imported_objects(agents) == before
+        assert not agents["fjord"].local.imports.router.loaded, "xDS clients keep their endpoints"
+        assert "source_not_listed" in agents["fjord"].views.health.ready()[1]
+
+        agents.deploy("fjord", "ledger", annotations={}, addresses=["10.1.8.8"])
+        agents.apis["fjord"].broken_kinds = {}
+        await agents.clock.sleep(150)
+        assert await tells_peers(agents)
+        for store in agents.stores.values():
+            imported = [one for one in store.list("EndpointSlice") if "derived" in str(one)]
+            assert "10.1.8.8" in str(imported)
+        assert agents["fjord"].views.health.ready()[0]
+
+
+@in_virtual_time
+async def test_a_new_agent_without_a_journal_tells_peers_if_nothing_was_exported(folder):
+    async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:
+        await deploy(agents, with_export=False)
+        await agents.stop("fjord")
+        shutil.rmtree(folder / "fjord" / "state")
+        break_webhook(agents, "ServiceExport ServiceImport")
+        await agents.settle(15)
+        assert await tells_peers(agents)
