@@ -87,6 +87,12 @@ def observed_of(key: ServiceKey, manifests: Iterable[Manifest]) -> Observed:
     )
 
 
+def foreign_import(manifests: Iterable[Manifest]) -> Manifest | None:
+    """Return the ServiceImport among a service's objects, if another controller manages it."""
+    imports = (manifest for manifest in manifests if manifest.get("kind") == names.IMPORT_KIND)
+    return next((manifest for manifest in imports if not names.is_our_import(manifest)), None)
+
+
 def managed(manifests: Iterable[Manifest]) -> list[Manifest]:
     """Return the objects of one service that the agent wrote, and may therefore delete.
 
@@ -94,12 +100,7 @@ def managed(manifests: Iterable[Manifest]) -> list[Manifest]:
     ServiceImport is.
     """
     objects = [one for one in manifests if one.get("kind") != "ServiceExport"]
-    foreign = [
-        one
-        for one in objects
-        if one.get("kind") == names.IMPORT_KIND and not names.is_our_import(one)
-    ]
-    if not foreign:
+    if foreign_import(objects) is None:
         return objects
     return [
         one

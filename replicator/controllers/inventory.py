@@ -20,7 +20,7 @@ from clusters.model import ExportedService, Manifest, ServiceKey
 from clusters.multicluster.conditions import instant
 from clusters.multicluster.held_import import as_written
 from clusters.multicluster.merge import Merged, merge
-from clusters.multicluster.plan import is_held, observed_of
+from clusters.multicluster.plan import foreign_import, is_held, observed_of
 from clusters.names import exporters_since, is_joined
 from clusters.settings import NamespaceFilter
 from replicator.controllers.own_slices import OwnSlices
@@ -191,7 +191,9 @@ class Inventory:
             effective = as_written(merged, manifest, observed.slices)
         confirmed = view.unconfirmed.isdisjoint(published)
         unexported = manifest is not None and merged is None and not held
-        return ImportView(manifest, merged, effective, confirmed, unexported)
+        return ImportView(
+            manifest, merged, effective, confirmed, unexported, foreign_import(objects)
+        )
 
     def _merge(
         self, key: ServiceKey, exports: Mapping[str, ExportedService], manifest: Manifest | None

@@ -148,6 +148,8 @@ class ObjectRenderer:
         self, routed: RoutedService, imported: ImportView, owned: Sequence[Manifest]
     ) -> list[SliceChange]:
         view, merged = routed.view, imported.merged
+        if view.yields_import:
+            return []
         observed, now = observed_of(routed.key, owned), instant(self._wall_ns())
         given = Circumstances(
             deletable=view.may_change_import,
@@ -162,6 +164,8 @@ class ObjectRenderer:
         )
         plan = import_plan(routed.key, merged, _rendered(routed, Output.IMPORT), observed, given)
         writes = _ordered(routed, Output.IMPORT, plan.changes)
+        if imported.foreign is not None:
+            return writes  # The controller of that import also writes the export's conditions.
         for manifest in owned:
             if manifest["kind"] == "ServiceExport" and imported.confirmed:
                 standing = view.local.standing

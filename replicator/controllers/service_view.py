@@ -43,6 +43,8 @@ class ImportView:
     """Every exporting cluster is confirmed, so the local ServiceExport's status may be written."""
     unexported: bool = False
     """The import exists, and every cluster that exported the service is known to have stopped."""
+    foreign: Manifest | None = None
+    """Another controller's ServiceImport of this name, which ``manifest`` never is."""
 
     @property
     def spec(self) -> Manifest:
@@ -95,6 +97,13 @@ class ServiceView:
         During the initial sync, a peer that is not heard yet may have taken over the export.
         """
         return self.deletable(exporter) and (self.current or exporter == self.cluster)
+
+    @property
+    def yields_import(self) -> bool:
+        """Whether another controller's import serves the clients, who use no slice of ours."""
+        if self.imported is None or self.imported.foreign is None or self.imported.merged is None:
+            return False
+        return not self.slices_of(Output.IMPORT)
 
     def slices_of(self, output: Output) -> Sequence[OwnSlice]:
         """Return the slices that hold the last known state for an output."""

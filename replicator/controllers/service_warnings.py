@@ -14,6 +14,13 @@ from replicator.routing.model import Output
 _NAMED = 5
 _ADDRESS = attrgetter("address")
 
+FOREIGN_IMPORT = Remark(
+    "ImportOfAnotherController",
+    "Another controller manages this ServiceImport, so Replicator neither routes its clients nor "
+    "writes the conditions of its ServiceExport. Leave it in place while that controller runs. "
+    "To hand it over, see docs/guides/migrate.md.",
+)
+
 
 def declaration_warnings(local: LocalService) -> Iterator[Remark]:
     """Return the warnings that follow from the local objects alone."""

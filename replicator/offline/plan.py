@@ -37,6 +37,7 @@ from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import Inventory, InventorySettings
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.controllers.service_view import ServiceView
+from replicator.controllers.service_warnings import FOREIGN_IMPORT
 from replicator.controllers.unexported_imports import GRACE_SECONDS
 from replicator.errors import InputError
 from replicator.formats import Json
@@ -238,7 +239,8 @@ def _settle(
     for number in range(_PASSES):
         clock.elapsed += max(FAILBACK_SECONDS, GRACE_SECONDS)
         changes = [one for one in planner.plan(key) if one.kind != "Event"]
-        if foreign and any(one.kind == names.IMPORT_KIND for one in changes):
+        plans_import = any(change.kind == names.IMPORT_KIND for change in changes)
+        if key in planner.foreign_imports or (foreign and plans_import):
             warnings = [f"{key}: another controller manages the existing ServiceImport"]
             changes = [one for one in changes if one.kind != names.IMPORT_KIND]
         for change in changes:
@@ -248,7 +250,8 @@ def _settle(
                 target.upsert(change.manifest, force=True)
         if number and not changes:  # The first plan may have started a failback delay.
             break
-    return warnings + [f"{key}: {one.message}" for one in planner.warnings.get(key, ())]
+    remarks = [remark for remark in planner.warnings.get(key, ()) if remark is not FOREIGN_IMPORT]
+    return warnings + [f"{key}: {remark.message}" for remark in remarks]
 
 
 def _printable(manifest: Manifest, before: Manifest | None) -> Manifest:

@@ -414,6 +414,8 @@ class Explanations:
             return
         if key in writer.waiting:
             yield f"the namespace {key.namespace} cannot be written ({writer.waiting[key]})"
+        if key in planner.foreign_imports:
+            yield "another controller manages the ServiceImport"
         if key in writer.failing:
             yield f"the last write failed: {writer.failing[key]}"
         if origin in planner.inventory.staleness.unconfirmed:
