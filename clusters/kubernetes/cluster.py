@@ -322,8 +322,7 @@ class KubernetesCluster:
             machine,
             clock=self._clock,
             settings=watch,
-            # A hanging list of a custom resource must not hold up the others.
-            lists=asyncio.Lock() if resource.is_custom else self._lists,
+            lists=self._lists,
             sink=self,
             confirm=self._verify_cluster_uid,
         )

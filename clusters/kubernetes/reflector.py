@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import ExitStack
 from typing import Protocol, assert_never
 
 import structlog
@@ -32,6 +33,7 @@ from clusters.kubernetes.list_watch import ListWatch
 from clusters.kubernetes.objects import Resource, WatchSettings
 from clusters.kubernetes.watch_decoder import ObjectEvent, WatchDecoder, WatchEvent
 
+_CUSTOM_TURN_SECONDS = 1.0
 _log = structlog.get_logger()
 
 
@@ -64,7 +66,7 @@ class Reflector:
         sink: Sink,
         confirm: Callable[[], Awaitable[None]],
     ) -> None:
-        """``lists`` is a lock that allows one list at a time among the resources that share it.
+        """``lists`` is a shared lock that allows one list at a time per API server.
 
         ``confirm`` raises ClusterError if the server now belongs to a different cluster.
         """
@@ -92,8 +94,7 @@ class Reflector:
                 case ListPage() | OpenWatch() if self.machine.needs_check(self._now):
                     await self._check(session, step.path)
                 case ListPage():
-                    async with self._lists:
-                        await self._list(session)
+                    await self._list_in_turn(session)
                 case OpenWatch():
                     await self._watch(session, step)
                 case _:  # pragma: no cover
@@ -112,6 +113,15 @@ class Reflector:
             await self._woken.wait()
         finally:
             timer.cancel()
+
+    async def _list_in_turn(self, session: ApiSession) -> None:
+        """List while no other resource does. A custom one, which may hang, gives up its turn."""
+        await self._lists.acquire()
+        with ExitStack() as turn:
+            turn.callback(self._lists.release)
+            if self.machine.resource.is_custom:
+                turn.callback(self._clock.call_later(_CUSTOM_TURN_SECONDS, turn.close).cancel)
+            await self._list(session)
 
     async def _list(self, session: ApiSession) -> None:
         """Fetch pages until the list completes or the state machine backs off."""

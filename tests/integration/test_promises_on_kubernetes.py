@@ -58,4 +58,5 @@ def test_a_leader_with_an_empty_disk_neither_restarts_nor_shortens_a_closing_del
         return [seconds for connection, seconds in resets if not connection.is_direct]
 
     [seconds] = in_world(Schedule({"web": "/a/a"}), seconds_until_resets)
-    assert 30 <= seconds <= 34  # A planned closing is spread over three seconds.
+    # A planned closing waits 1.1 s for kube-proxy, and is then spread over three seconds.
+    assert 30 <= seconds < 35
