@@ -22,7 +22,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help demo unit test test-all coverage check format e2e e2e-all install-test conformance chaos soak sim sim-long explore exhaustive mutants fuzz bench docs pictures manifests lowest release-check release version lock clean
+.PHONY: help venv demo unit test test-all coverage check format e2e e2e-all install-test conformance chaos soak sim sim-long explore exhaustive mutants fuzz bench docs pictures manifests lowest release-check release version lock clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' Makefile | expand -t 15
@@ -42,6 +42,8 @@ $(STAMP): pyproject.toml requirements-dev.lock
 	$(PY) -m pip install --quiet --disable-pip-version-check --requirement requirements-dev.lock
 	$(PY) -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 	@touch "$(STAMP)"
+
+venv: $(STAMP) ## Create the virtual environment
 
 demo: $(STAMP) ## Watch clients fail over between five local regions (ARGS=--keep for a playground)
 	$(PY) -m replicator demo $(ARGS)
