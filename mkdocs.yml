@@ -53,6 +53,8 @@ nav:
       - guides/envoy-prometheus.md
       - guides/open-connections.md
       - guides/networks.md
+      - guides/node-ports.md
+      - guides/network-policies.md
       - guides/certificates.md
       - guides/add-remove-cluster.md
       - guides/hubs-and-edge-sites.md
