@@ -36,7 +36,7 @@ Code = Literal[
     "pods_out_of_use",  # Ready pods that should share a service's traffic get none, because their ports differ from the clients'. Use the same ports in every cluster.
     "path_unverified",  # Warning: no probe has reached a cluster. Either clients cannot reach it (see `source.advertise`), or only the agent is blocked and cannot detect an outage.
     "traffic_to_unverified_cluster",  # No probe has reached a cluster, and some clients have no other. Fix the path; if only the agent is blocked, allow it or use `probes.exclude`.
-    "addresses_overlap",  # Remote endpoints have addresses of the local pod network. Use [node ports](../guides/networks.md#node-ports) or distinct pod CIDRs.
+    "addresses_overlap",  # Remote endpoints have addresses of the local pod network. Use [node ports](../guides/node-ports.md) or distinct pod CIDRs.
     "probe_failed",  # A connection of `explain --probe` failed.
     "nothing_probed",  # `explain --probe` found no endpoint that it may probe.
     "probe_busy",  # Too many `explain --probe` requests are waiting. Retry.
@@ -142,7 +142,7 @@ Code = Literal[
     "kube_dns_in_use",  # Warning: kube-dns serves no remote pod of a headless global Service, except on GKE 1.36 or later. Use CoreDNS.
     "dns_cache_not_configured",  # Warning: NodeLocal DNSCache needs [a block for `clusterset.local`](../guides/service-export.md#configure-coredns).
     "network_policy_blocks",  # Warning: a NetworkPolicy keeps local clients from remote endpoints, or remote clients from exported pods. Review and apply the printed rule or policy.
-    "policies_not_read",  # Notice: the API server serves [kinds of network policy](../guides/networks.md#other-kinds-of-policy) that `doctor` does not read.
+    "policies_not_read",  # Notice: the API server serves [kinds of network policy](../guides/network-policies.md#other-kinds-of-policy) that `doctor` does not read.
     "setup_unchecked",  # Advice: `doctor` could not check the CRDs, DNS, pod CIDRs or NetworkPolicies.
 
     # ## Node ports
