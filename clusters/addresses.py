@@ -223,12 +223,12 @@ class Networks:
     @classmethod
     def of(cls, texts: Iterable[str]) -> Networks:
         """Parse CIDR strings."""
-        found = set()
+        prefixes = set()
         for text in texts:
             network = ip_network(text)
             drop = _BITS[network.version] - network.prefixlen
-            found.add((network.version, drop, int(network.network_address) >> drop))
-        return cls(tuple(sorted(found)))
+            prefixes.add((network.version, drop, int(network.network_address) >> drop))
+        return cls(tuple(sorted(prefixes)))
 
     def hold(self, address: str) -> bool:
         """Return whether a canonical address is in one of the networks.
@@ -254,7 +254,9 @@ class Allowed:
 
     def offers_in(self, namespace: str) -> bool:
         """Return whether the cluster's exports in ``namespace`` are accepted."""
-        return not self.closed or not any(fnmatchcase(namespace, one) for one in self.closed)
+        return not self.closed or not any(
+            fnmatchcase(namespace, pattern) for pattern in self.closed
+        )
 
 
 class AllowLists:

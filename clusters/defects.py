@@ -209,8 +209,8 @@ class Defects:
                 elif key is not None and not self.exists(key):
                     self._retry(defect)  # Its owner may have state to drop.
                     self._clear(task, key)
-        due = [one for one in self._found.values() if one.retry and one.retry_at <= now]
-        for defect in sorted(due, key=lambda one: one.retry_at)[:_RETRIES_PER_REVIEW]:
+        due = [defect for defect in self._found.values() if defect.retry and defect.retry_at <= now]
+        for defect in sorted(due, key=lambda defect: defect.retry_at)[:_RETRIES_PER_REVIEW]:
             self._retry(defect)
 
     @staticmethod
@@ -221,10 +221,10 @@ class Defects:
 
     def problems(self, only: ServiceKey | None = None) -> list[Problem]:
         """Report the failing tasks, and then the failing services. ``reason`` names the tasks."""
-        found, by_service = list[Problem](), dict[ServiceKey, dict[str, str]]()
+        problems, by_service = list[Problem](), dict[ServiceKey, dict[str, str]]()
         for (task, key), defect in self._found.items():
             if key is None and only is None:
-                found.append(
+                problems.append(
                     Problem("internal", f"{task} fails: {defect.error}", CURE, reason=task)
                 )
             elif key is not None and only in {None, key}:
@@ -234,8 +234,8 @@ class Defects:
             names = sorted(errors, key=lambda task: (len(task), task))
             tasks = ", ".join(names[:_NAMED_TASKS]) + (" and more" if names[_NAMED_TASKS:] else "")
             message = f"{key} may be outdated: {errors[names[0]]} in {tasks}"
-            found.append(Problem("internal", message, CURE, services=(str(key),), reason=tasks))
-        return found
+            problems.append(Problem("internal", message, CURE, services=(str(key),), reason=tasks))
+        return problems
 
 
 class Uncontained(Defects):
@@ -263,11 +263,11 @@ def _bisect(
     for _ in range(_MOST_TRIALS):
         if not suspects:
             break
-        some = suspects.pop(0)
+        subset = suspects.pop(0)
         with Guard() as trial:
-            work(keys.difference(some))
-        if trial.error is not None and len(some) > 1:
-            suspects += some[: len(some) // 2], some[len(some) // 2 :]
+            work(keys.difference(subset))
+        if trial.error is not None and len(subset) > 1:
+            suspects += subset[: len(subset) // 2], subset[len(subset) // 2 :]
         elif trial.error is not None:
-            blamed |= dict.fromkeys(some, trial.error)
-    return blamed | {key: error for some in suspects for key in some}
+            blamed |= dict.fromkeys(subset, trial.error)
+    return blamed | {key: error for suspect_keys in suspects for key in suspect_keys}

@@ -21,11 +21,13 @@ def difference(before: Collection[T], after: Collection[T], key: Callable[[T], o
     ``key`` only saves time: an item that both collections share under its key is not hashed.
     """
     if before and after:
-        old, new = (dict(zip(map(key, some), some, strict=True)) for some in (before, after))
-        shared = {at: one for at, one in old.items() if new.get(at) is one}
-        before = [one for one in before if shared.get(key(one)) is not one]
-        after = [one for one in after if shared.get(key(one)) is not one]
+        old, new = (
+            dict(zip(map(key, snapshot), snapshot, strict=True)) for snapshot in (before, after)
+        )
+        shared = {at: element for at, element in old.items() if new.get(at) is element}
+        before = [element for element in before if shared.get(key(element)) is not element]
+        after = [element for element in after if shared.get(key(element)) is not element]
     if before and after and (equal := set(before).intersection(after)):
-        before = [one for one in before if one not in equal]
-        after = [one for one in after if one not in equal]
+        before = [element for element in before if element not in equal]
+        after = [element for element in after if element not in equal]
     return Delta(tuple(before), tuple(after))

@@ -111,7 +111,7 @@ class Endpoint:
 
 Conditions = tuple[bool, bool]
 """``ready`` and ``serving``."""
-_values = attrgetter(*(one.name for one in fields(Endpoint)))
+_values = attrgetter(*(attribute.name for attribute in fields(Endpoint)))
 
 
 @immutable
@@ -198,12 +198,12 @@ class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need
         if not edits:
             return self
         endpoints, removed, added = list(self), [], []
-        for index, one in edits:
-            if one is None:
+        for index, endpoint in edits:
+            if endpoint is None:
                 removed.append(endpoints.pop(index))
             else:
-                endpoints.insert(index, one)
-                added.append(one)
+                endpoints.insert(index, endpoint)
+                added.append(endpoint)
         after = Endpoints(endpoints)
         views = vars(after)
         views["_edit"] = self._version, difference(removed, added, _ADDRESS)
@@ -212,7 +212,9 @@ class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need
         conversions = {"off": turned_off, "fallback": as_fallback, "unlisted": omitted}
         for name, convert in conversions.items():
             if name in vars(self):
-                views[name] = vars(self)[name].edited([(at, e and convert(e)) for at, e in edits])
+                views[name] = vars(self)[name].edited(
+                    [(at, endpoint and convert(endpoint)) for at, endpoint in edits]
+                )
         return after
 
     def changes_since(self, before: Endpoints) -> Delta[Endpoint]:

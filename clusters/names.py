@@ -154,12 +154,12 @@ def label_value(text: str) -> str:
 def texts(manifest: Manifest, field: str) -> dict[str, str]:
     """Return the labels or annotations of an object, ignoring malformed entries."""
     metadata = manifest.get("metadata")
-    found: Any = metadata.get(field) if isinstance(metadata, dict) else None
-    if not isinstance(found, dict):
+    entries: Any = metadata.get(field) if isinstance(metadata, dict) else None
+    if not isinstance(entries, dict):
         return {}
     return {
         name: value
-        for name, value in found.items()
+        for name, value in entries.items()
         if isinstance(name, str) and isinstance(value, str)
     }
 
@@ -167,8 +167,8 @@ def texts(manifest: Manifest, field: str) -> dict[str, str]:
 def text_of(manifest: Manifest, field: str, name: str) -> str | None:
     """Return one label or annotation, or None if it is missing or malformed."""
     metadata = manifest.get("metadata")
-    found = metadata.get(field) if isinstance(metadata, dict) else None
-    value = found.get(name) if isinstance(found, dict) else None
+    entries = metadata.get(field) if isinstance(metadata, dict) else None
+    value = entries.get(name) if isinstance(entries, dict) else None
     return value if isinstance(value, str) else None
 
 
@@ -302,8 +302,8 @@ def owner_of(service_import: Manifest) -> Manifest:
 
 def owners(manifest: Manifest) -> list[Any]:
     """Return the owner references of an object, or an empty list if the field is malformed."""
-    found = manifest["metadata"].get("ownerReferences")
-    return found if isinstance(found, list) else []
+    references = manifest["metadata"].get("ownerReferences")
+    return references if isinstance(references, list) else []
 
 
 def is_import_owner(owner: object) -> bool:
@@ -342,7 +342,9 @@ def derived_from(manifest: Manifest) -> ServiceKey | None:
     selects = isinstance(spec, dict) and spec.get("selector")
     restored = name and not selects and _DERIVED_NAME.fullmatch(str(metadata.get("name")))
     if name is None:
-        name = next((str(o.get("name")) for o in owners(manifest) if is_import_owner(o)), None)
+        name = next(
+            (str(owner.get("name")) for owner in owners(manifest) if is_import_owner(owner)), None
+        )
     key = ServiceKey(str(metadata.get("namespace")), name or "")
     ours = can_exist(key) and (restored or metadata.get("name") == derived_name(key))
     return key if ours else None
@@ -361,10 +363,10 @@ def is_derived(manifest: Manifest) -> bool:
 def exported_names(manifest: Manifest) -> tuple[frozenset[str], frozenset[str]]:
     """Return the label and annotation keys that were copied from exports to a ServiceImport."""
     try:
-        found = json.loads(texts(manifest, "annotations").get(ANNOTATION_EXPORTED, ""))
+        listed = json.loads(texts(manifest, "annotations").get(ANNOTATION_EXPORTED, ""))
     except (ValueError, RecursionError):
         return frozenset(), frozenset()
-    lists = [found.get(part) for part in ("labels", "annotations")] if type(found) is dict else []
+    lists = [listed.get(part) for part in ("labels", "annotations")] if type(listed) is dict else []
     names = [
         frozenset(item for item in listed if isinstance(item, str))
         for listed in lists
@@ -375,8 +377,8 @@ def exported_names(manifest: Manifest) -> tuple[frozenset[str], frozenset[str]]:
 
 def exported_mark(labels: Iterable[str], annotations: Iterable[str]) -> str:
     """Value of :data:`ANNOTATION_EXPORTED`."""
-    found = {"annotations": sorted(annotations), "labels": sorted(labels)}
-    return json.dumps(found, separators=(",", ":"))
+    names = {"annotations": sorted(annotations), "labels": sorted(labels)}
+    return json.dumps(names, separators=(",", ":"))
 
 
 def exporters_since(manifest: Manifest | None) -> dict[str, str]:

@@ -124,7 +124,7 @@ def _failover(text: str, known: _Known) -> FailoverOrder:
     if text in {"all", _NEAREST}:
         return FailoverOrder(nearest=text == _NEAREST)
     order = tuple(name.strip() for name in text.split(","))
-    if len(order) > _LONGEST_LIST or not all(n == REST or is_dns_label(n) for n in order):
+    if len(order) > _LONGEST_LIST or not all(name == REST or is_dns_label(name) for name in order):
         raise ValueError("set it to all, nearest or a list of clusters such as 'west,north,*'")
     if len(set(order)) < len(order):
         raise ValueError("name each cluster only once")
@@ -138,7 +138,7 @@ ROUTING_ANNOTATIONS = (
     RoutingAnnotation(MIN_READY, "min_ready", "InvalidMinReady", _min_ready),
     RoutingAnnotation(FAILOVER, "failover", "InvalidFailover", _failover),
 )
-ROUTING_NAMES = tuple(one.name for one in ROUTING_ANNOTATIONS)
+ROUTING_NAMES = tuple(annotation.name for annotation in ROUTING_ANNOTATIONS)
 _OF_CLIENTS = (*ROUTING_NAMES, BACKEND, FALLBACK, CLOSE_AFTER, HOSTNAMES)
 """The annotations that belong in the clients' cluster."""
 ANNOTATIONS = (*_OF_CLIENTS, PROBE, HEALTH_SERVICE)
@@ -204,7 +204,7 @@ def recorded_policy(last_valid: str, default: ServicePolicy) -> ServicePolicy | 
         values = json.loads(last_valid)
     except (ValueError, RecursionError):
         return None
-    if not isinstance(values, dict) or not all(isinstance(v, str) for v in values.values()):
+    if not isinstance(values, dict) or not all(isinstance(text, str) for text in values.values()):
         return None
     return read_policy(values, _safe(default))[0]
 

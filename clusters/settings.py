@@ -56,7 +56,9 @@ class NamespaceFilter:
             return False
         if namespace in CLOSED_NAMESPACES:
             return namespace in self.include
-        return "*" in self.include or any(fnmatchcase(namespace, one) for one in self.include)
+        return "*" in self.include or any(
+            fnmatchcase(namespace, pattern) for pattern in self.include
+        )
 
     def admits_service(self, key: ServiceKey) -> bool:
         """Return whether ``key`` is in an included namespace and is not ``default/kubernetes``."""

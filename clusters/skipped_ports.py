@@ -38,6 +38,6 @@ def skipping(names: Collection[str], endpoints: Sequence[Endpoint]) -> Sequence[
     def marked(port: Port) -> Port:
         return port._replace(app_protocol=_SKIPPED) if port.name in names else port
 
-    port_sets = {one.ports for one in endpoints}
+    port_sets = {endpoint.ports for endpoint in endpoints}
     new = {ports: ports and tuple(map(marked, ports)) for ports in port_sets}
-    return Endpoints(replace(one, ports=new[one.ports]) for one in endpoints)
+    return Endpoints(replace(endpoint, ports=new[endpoint.ports]) for endpoint in endpoints)

@@ -152,7 +152,9 @@ class Slots:
         """
         if priority < Priority.LIVE:
             return False
-        routine = sum(n for flow, n in self._in_flight.items() if flow.priority >= Priority.LIVE)
+        routine = sum(
+            writes for flow, writes in self._in_flight.items() if flow.priority >= Priority.LIVE
+        )
         return self._shared.ceiling - routine <= (1 if is_first else 2)
 
     def _held(self, priority: Priority) -> tuple[_Counts, _Counts, _Counts]:

@@ -238,23 +238,23 @@ class WorkQueue(Generic[K]):
 
     def awaiting_failover(self, keys: Collection[K]) -> set[K]:
         """Return the keys that are queued to move traffic, or await their turn in a failover."""
-        found = {key for key in keys if self._dirty.get(key, Priority.LIVE) < Priority.LIVE}
+        awaiting = {key for key in keys if self._dirty.get(key, Priority.LIVE) < Priority.LIVE}
         if self.is_failing_over:
             unfinished = {key for key in keys if key in self._dirty or key in self._processing}
-            found |= unfinished - self._moved
-        return found
+            awaiting |= unfinished - self._moved
+        return awaiting
 
     def waits(self) -> dict[str, tuple[int, float]]:
         """Return each remote cluster's number of queued keys and longest wait in seconds."""
-        now, found = self._clock.monotonic(), dict[str, tuple[int, float]]()
+        now, by_cluster = self._clock.monotonic(), dict[str, tuple[int, float]]()
         for queue in self._classes:
             for cluster, lane in queue.lanes.items():
                 for keys in lane.values():
-                    count, longest = found.get(cluster, (0, 0.0))
+                    count, longest = by_cluster.get(cluster, (0, 0.0))
                     seconds = now - next(iter(keys.values()))
-                    found[cluster] = count + len(keys), max(longest, seconds)
-        found.pop("", None)
-        return found
+                    by_cluster[cluster] = count + len(keys), max(longest, seconds)
+        by_cluster.pop("", None)
+        return by_cluster
 
     def retry(self, key: K, cluster: str = "", priority: Priority = Priority.LIVE) -> None:
         """Queue a failed ``key`` after its backoff, or now if it was added in the meantime."""
@@ -286,8 +286,8 @@ class WorkQueue(Generic[K]):
         while True:
             now = self._clock.monotonic()
             self._release_due(now)
-            if found := self._next(now):
-                flow, key = found
+            if chosen := self._next(now):
+                flow, key = chosen
                 self._turn += 1
                 if flow.priority is Priority.RESTORE:
                     self._burst_keys = self._burst_keys + 1 if now < self._burst_until else 1
@@ -310,10 +310,14 @@ class WorkQueue(Generic[K]):
 
     def _next(self, now: float) -> tuple[Flow, K] | None:
         """Return a key of the most urgent priority that has one, or of a starved priority."""
-        queues = [q for q in self._classes if q.lanes and now >= self._paused_until[q.priority]]
+        queues = [
+            queue
+            for queue in self._classes
+            if queue.lanes and now >= self._paused_until[queue.priority]
+        ]
         if self._holds_bulk(now):
             queues = [queue for queue in queues if queue.priority is not Priority.BULK]
-        starved = [t for t in queues[1:] if now - t.backlog_since >= STARVED_SECONDS]
+        starved = [queue for queue in queues[1:] if now - queue.backlog_since >= STARVED_SECONDS]
         starved.sort(key=lambda queue: queue.served_at)
         rest = [queue for queue in queues if queue not in starved]
         waiting = dict[str, Priority]()

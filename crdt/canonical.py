@@ -51,7 +51,7 @@ def _header(size: int, short: list[bytes], tags: tuple[int | None, int, int]) ->
 
 def _pack_map(value: Mapping[object, object], depth: int) -> bytes:
     items = sorted((_pack(key, depth), _pack(item, depth)) for key, item in value.items())
-    return _header(len(items), _SHORT_MAPS, _MAPS) + b"".join(k + v for k, v in items)
+    return _header(len(items), _SHORT_MAPS, _MAPS) + b"".join(key + packed for key, packed in items)
 
 
 def _pack_list(value: list[object] | tuple[object, ...], depth: int) -> bytes:

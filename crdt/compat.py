@@ -41,7 +41,9 @@ class VersionVector(Mapping[Origin, Version]):
 
     def __init__(self, versions: Mapping[Origin, Version] | None = None) -> None:
         """Copy ``versions``, omitting those at :data:`ZERO`."""
-        self._versions = {key: one for key, one in sorted((versions or {}).items()) if one > ZERO}
+        self._versions = {
+            key: version for key, version in sorted((versions or {}).items()) if version > ZERO
+        }
 
     def __getitem__(self, origin: Origin) -> Version:
         """Return the version of ``origin``, or :data:`ZERO` if it is unknown."""

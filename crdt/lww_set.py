@@ -164,7 +164,9 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
         includes removed elements.
         """
         entries = self._entries.items()
-        return encode((element, one.stamp, one.removed, one.value) for element, one in entries)
+        return encode(
+            (element, entry.stamp, entry.removed, entry.value) for element, entry in entries
+        )
 
     @classmethod
     def from_bytes(cls, data: bytes | bytearray | memoryview) -> LWWElementSet[E]:

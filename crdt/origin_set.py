@@ -348,11 +348,11 @@ class OriginSet:
             draft.in_order = known is None and not staging.lent
             staging.draft = draft
         before = len(draft.log)
-        found = list(draft.follow(waiting))
+        changes = list(draft.follow(waiting))
         self._sweep(len(waiting))
         if before // _REHASH_ENTRIES != len(draft.log) // _REHASH_ENTRIES:
             draft.digest.root()
-        return found
+        return changes
 
     def _new_draft(self, staging: Staging, put: dict[bytes, Stored]) -> Draft:
         if staging.replaces:

@@ -30,8 +30,8 @@ def read_or_make_uid(directories: Sequence[Path]) -> str:
     No directory is created, because an unmounted volume must not look empty. Raises
     :class:`~clusters.errors.ClusterUnavailableError` if the file is corrupt or cannot be created.
     """
-    if (found := read_uid(directories)) is not None:
-        return found
+    if (uid := read_uid(directories)) is not None:
+        return uid
     if not os.path.isdir(directories[0]):  # noqa: PTH112 - never raises
         message = f"the directory {directories[0]} does not exist"
         raise ClusterUnavailableError(message, cure="create it")
@@ -43,8 +43,8 @@ def read_or_make_uid(directories: Sequence[Path]) -> str:
         except OSError as error:
             errors.append(f"cannot create {path}: {error.strerror}")
             continue
-        if (found := _read(path)) is not None:
-            return found
+        if (uid := _read(path)) is not None:
+            return uid
     message = ", ".join(errors) or f"{directories[0] / UID_FILE} was deleted right after creation"
     cure = "make the directory writable until the agent has created this file"
     raise ClusterUnavailableError(message, cure=cure)

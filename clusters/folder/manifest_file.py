@@ -82,16 +82,16 @@ def is_absent(error: OSError) -> bool:
     return error.errno in _ABSENT
 
 
-def signature_of(found: os.stat_result) -> Signature | None:
+def signature_of(status: os.stat_result) -> Signature | None:
     """The signature of a regular file; None for anything else."""
-    if not stat.S_ISREG(found.st_mode):
+    if not stat.S_ISREG(status.st_mode):
         return None
     return Signature(
-        device=found.st_dev,
-        inode=found.st_ino,
-        size=found.st_size,
-        modified_ns=found.st_mtime_ns,
-        changed_ns=found.st_ctime_ns,
+        device=status.st_dev,
+        inode=status.st_ino,
+        size=status.st_size,
+        modified_ns=status.st_mtime_ns,
+        changed_ns=status.st_ctime_ns,
     )
 
 
@@ -173,16 +173,18 @@ def _objects(
     """Return the usable objects and the first validation error."""
     try:
         parsed = parse_manifests(data, str(path))
-        found = tuple((_reference(item), item) for item in parsed if not is_foreign(item.manifest))
+        objects = tuple(
+            (_reference(item), item) for item in parsed if not is_foreign(item.manifest)
+        )
         invalid = next(validation_errors(parsed, data), None) if strict else None
         if invalid and any(structure_error(item.manifest) for item in parsed):
-            found = ()
+            objects = ()
     except ManifestError:
         raise
     except Exception as error:  # A parser bug must not affect other files.
         message = f"{path}: unexpected {type(error).__name__} while parsing"
         raise ManifestError(message, cure="report this as a bug and attach the file") from error
-    return found, invalid
+    return objects, invalid
 
 
 def _reference(located: Located) -> Reference:

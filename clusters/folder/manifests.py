@@ -51,12 +51,12 @@ class GivenTwice(ValueError):  # noqa: N818 - callers convert it to their own er
 
 def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """Build a dict as a JSON ``object_pairs_hook``. Raises :class:`GivenTwice` on duplicates."""
-    found = dict(pairs)
-    if len(found) < len(pairs):
+    fields = dict(pairs)
+    if len(fields) < len(pairs):
         twice = Counter(key for key, _ in pairs).most_common(1)[0][0]
         message = f"key {twice[:80]!a} appears twice in one object"
         raise GivenTwice(message)
-    return found
+    return fields
 
 
 class _DuplicateKeyError(yaml.MarkedYAMLError):
@@ -148,11 +148,11 @@ def parse_manifests(data: str | bytes, source: str) -> list[Located]:
     ``source`` names the file in error messages. Raises :class:`ManifestError` if any part of the
     input is malformed.
     """
-    found: list[Located] = []
+    manifests: list[Located] = []
     for value, line in parse_documents(data, source):
         if value is not None:
-            found += _expand(value, source, line)
-    return found
+            manifests += _expand(value, source, line)
+    return manifests
 
 
 def parse_documents(data: str | bytes, source: str) -> list[tuple[object, int]]:
@@ -168,7 +168,9 @@ def place_in(data: bytes, located: Located, field: Place) -> str:
     line = located.line
     with contextlib.suppress(StopIteration, *_YAML_FAULTS):  # Missing field, or not valid YAML.
         documents = yaml.compose_all(_decode(data, located.source), _Loader)
-        node = next(one for one in documents if one.start_mark.line + 1 == located.line)
+        node = next(
+            document for document in documents if document.start_mark.line + 1 == located.line
+        )
         for part in (*located.within, *field):
             if isinstance(part, int):
                 node = mark = node.value[part]

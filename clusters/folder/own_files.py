@@ -93,8 +93,8 @@ class OwnFiles:
         with contextlib.suppress(OSError):
             if known is not None and signature_of(path.stat()) == known:
                 return False
-        found = read_manifests(path)
-        if found.outcome is ReadOutcome.UNREADABLE:
+        contents = read_manifests(path)
+        if contents.outcome is ReadOutcome.UNREADABLE:
             message = f"cannot read {path} to check whether the replicator manages it"
             raise WriteError(
                 message,
@@ -102,10 +102,10 @@ class OwnFiles:
                 code="target_unwritable",
                 retryable=True,
             )
-        if found.outcome is ReadOutcome.ABSENT:
+        if contents.outcome is ReadOutcome.ABSENT:
             return os.path.lexists(path) and not path.is_symlink()
-        if found.objects:
-            return not all(is_ours(located.manifest) for _, located in found.objects)
+        if contents.objects:
+            return not all(is_ours(located.manifest) for _, located in contents.objects)
         return not path.name.startswith(NAME_PREFIX)
 
     def _delete(self, path: Path, known: Signature | None) -> None:

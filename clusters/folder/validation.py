@@ -59,13 +59,13 @@ def _are_addresses(value: object) -> bool:
     return (
         isinstance(value, list)
         and 1 <= len(value) <= MAX_ADDRESSES
-        and all(isinstance(one, str) for one in value)
+        and all(isinstance(address, str) for address in value)
     )
 
 
 def _are_texts(value: object) -> bool:
     return isinstance(value, dict) and all(
-        isinstance(one, str | None) for pair in value.items() for one in pair
+        isinstance(text, str | None) for pair in value.items() for text in pair
     )
 
 
@@ -159,9 +159,9 @@ def validation_errors(objects: Iterable[Located], data: bytes) -> Iterator[str]:
 
 def first_error(manifest: Manifest) -> tuple[Place, str] | None:
     """Return the path and description of an object's first error, or None if it is valid."""
-    found = structure_error(manifest)
-    if found or is_foreign(manifest):
-        return found
+    error = structure_error(manifest)
+    if error or is_foreign(manifest):
+        return error
     kind = str(manifest.get("kind"))
     stray = _stray_fields(manifest, _SHAPES.get(kind, _OTHER), _FIELDS.get(kind, _FIELDS[""]), ())
     return next(stray, None) or _label_error(manifest) or _address_error(manifest)
@@ -278,13 +278,13 @@ def _field_errors(
         if suggestions:
             yield (*place, str(key)), f"unknown; did you mean {suggestions[0]}?"
     for key, inner in shape.items():
-        found = value.get(key)
+        field = value.get(key)
         if not isinstance(inner, _Value):
-            yield from () if found is None else _shape_errors(found, inner, (*place, key))
-        elif found is None and inner.required:
+            yield from () if field is None else _shape_errors(field, inner, (*place, key))
+        elif field is None and inner.required:
             yield (*place, key), f"required field is missing; expected {inner.expected}"
-        elif found is not None and not inner.fits(found):
-            yield (*place, key), _mismatch(inner.expected, found)
+        elif field is not None and not inner.fits(field):
+            yield (*place, key), _mismatch(inner.expected, field)
 
 
 def _mismatch(expected: str, value: object) -> str:

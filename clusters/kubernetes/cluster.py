@@ -208,14 +208,20 @@ class KubernetesCluster:
         """
         path = "/apis"
         async with self._session(self._settings.read_seconds) as session:
-            found = await session.call("GET", path, limit=_MAX_RESPONSE_BYTES)
+            document = await session.call("GET", path, limit=_MAX_RESPONSE_BYTES)
             try:
-                served = {v["groupVersion"] for group in found["groups"] for v in group["versions"]}
+                served = {
+                    version["groupVersion"]
+                    for group in document["groups"]
+                    for version in group["versions"]
+                }
                 if api_version not in served:
                     return frozenset()
                 path += f"/{api_version}"
-                found = await session.call("GET", path, limit=_MAX_RESPONSE_BYTES)
-                return frozenset(one["name"].partition("/")[0] for one in found["resources"])
+                document = await session.call("GET", path, limit=_MAX_RESPONSE_BYTES)
+                return frozenset(
+                    resource["name"].partition("/")[0] for resource in document["resources"]
+                )
             except (AttributeError, LookupError, TypeError) as error:
                 message = f"GET {path}: the response is not a discovery document"
                 raise ClusterUnavailableError(message) from error
@@ -307,7 +313,9 @@ class KubernetesCluster:
             counters.update(reflector.machine.counters)
         overdue = self._unlisted() if self._synced.is_set() else []
         return ClusterHealth(
-            resources=tuple(_health(one.machine, now, failed) for one in self._reflectors),
+            resources=tuple(
+                _health(reflector.machine, now, failed) for reflector in self._reflectors
+            ),
             totals=counters,
             failed_tasks=failed,
             overdue=frozenset(resource.name for resource in overdue),
@@ -409,13 +417,13 @@ class KubernetesCluster:
         because the list request reports them.
         """
         try:
-            found = await self._read_uid() if self._uid is not None else None
+            uid = await self._read_uid() if self._uid is not None else None
         except ClusterUnavailableError:
             return
-        if found != self._uid:
+        if uid != self._uid:
             cure = "point the kubeconfig and any load balancer at the original cluster"
             raise ClusterUnavailableError(
-                f"the API server belongs to another cluster: its kube-system UID is {found}, "
+                f"the API server belongs to another cluster: its kube-system UID is {uid}, "
                 f"expected {self._uid}",
                 cure=f"{cure}, or restart the agent if the cluster was recreated",
                 code="api_of_another_cluster",

@@ -151,14 +151,14 @@ class KubernetesLease:
 def _contact(lease: Manifest, holder: str) -> Contact:
     """Return the holder's contact. Version 1.1 preserves the annotation of an earlier holder."""
     try:
-        found = orjson.loads(texts(lease, "annotations").get(_ANNOTATION, ""))
+        contact = orjson.loads(texts(lease, "annotations").get(_ANNOTATION, ""))
     except orjson.JSONDecodeError:
         return NO_CONTACT
-    if not isinstance(found, dict) or found.get("holder") != holder:
+    if not isinstance(contact, dict) or contact.get("holder") != holder:
         return NO_CONTACT
-    return checked_contact(found.get("pod"), found.get("address"))
+    return checked_contact(contact.get("pod"), contact.get("address"))
 
 
 def _number(spec: dict[str, Any], key: str, default: int) -> int:
-    found = spec.get(key)
-    return found if type(found) is int and found > 0 else default
+    number = spec.get(key)
+    return number if type(number) is int and number > 0 else default

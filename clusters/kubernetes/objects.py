@@ -70,7 +70,8 @@ SERVICE_IMPORTS = Resource(
 EVENTS = Resource("events", "Event", "", ("v1",))
 """Written, never watched."""
 WRITTEN = {
-    one.kind: one for one in (ENDPOINT_SLICES, SERVICES, SERVICE_IMPORTS, SERVICE_EXPORTS, EVENTS)
+    resource.kind: resource
+    for resource in (ENDPOINT_SLICES, SERVICES, SERVICE_IMPORTS, SERVICE_EXPORTS, EVENTS)
 }
 """The resources that the agent writes, by kind."""
 

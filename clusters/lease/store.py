@@ -45,11 +45,11 @@ def checked_contact(pod: object, address: object) -> Contact:
 
 
 def _is_unicast(address: str) -> bool:
-    found = _ADDRESS.fullmatch(address)
-    if found is None or not 0 < int(found[3]) <= _MAX_PORT:
+    parts = _ADDRESS.fullmatch(address)
+    if parts is None or not 0 < int(parts[3]) <= _MAX_PORT:
         return False
     try:
-        host = IPv6Address(found[1]) if found[1] else IPv4Address(found[2])
+        host = IPv6Address(parts[1]) if parts[1] else IPv4Address(parts[2])
     except ValueError:
         return False
     if isinstance(host, IPv6Address) and host.ipv4_mapped is not None:

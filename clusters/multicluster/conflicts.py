@@ -51,50 +51,54 @@ def _both_have_families(offer: Offer, oldest: Offer) -> bool:
 
 
 _RULES = (
-    _Rule("TypeConflict", "type", lambda o: o.type, lambda o: o.type, _always),
+    _Rule("TypeConflict", "type", lambda offer: offer.type, lambda offer: offer.type, _always),
     _Rule(
         "SessionAffinityConflict",
         "sessionAffinity",
-        lambda o: o.affinity,
-        lambda o: o.affinity,
+        lambda offer: offer.affinity,
+        lambda offer: offer.affinity,
         _always,
     ),
     _Rule(
         "SessionAffinityConfigConflict",
         "sessionAffinityConfig.clientIP.timeoutSeconds",
-        lambda o: o.affinity_seconds,
-        lambda o: o.affinity_seconds,
+        lambda offer: offer.affinity_seconds,
+        lambda offer: offer.affinity_seconds,
         _both_use_client_ip,
     ),
     _Rule(
-        "LabelsConflict", "exportedLabels", lambda o: o.labels, lambda o: dict(o.labels), _always
+        "LabelsConflict",
+        "exportedLabels",
+        lambda offer: offer.labels,
+        lambda offer: dict(offer.labels),
+        _always,
     ),
     _Rule(
         "AnnotationsConflict",
         "exportedAnnotations",
-        lambda o: o.annotations,
-        lambda o: dict(o.annotations),
+        lambda offer: offer.annotations,
+        lambda offer: dict(offer.annotations),
         _always,
     ),
     _Rule(
         "InternalTrafficPolicyConflict",
         "internalTrafficPolicy",
-        lambda o: o.internal_policy,
-        lambda o: o.internal_policy,
+        lambda offer: offer.internal_policy,
+        lambda offer: offer.internal_policy,
         _always,
     ),
     _Rule(
         "TrafficDistributionConflict",
         "trafficDistribution",
-        lambda o: o.distribution,
-        lambda o: o.distribution,
+        lambda offer: offer.distribution,
+        lambda offer: offer.distribution,
         _always,
     ),
     _Rule(
         "IPFamilyConflict",
         "ipFamilies",
-        lambda o: frozenset(o.families),
-        lambda o: list(o.families),
+        lambda offer: frozenset(offer.families),
+        lambda offer: list(offer.families),
         _both_have_families,
     ),
 )
@@ -106,15 +110,15 @@ def conflicts_of(offers: Sequence[Offer], owners: Mapping[Port, str]) -> tuple[C
     ``owners`` maps each merged port to the cluster that supplied it.
     """
     oldest = offers[0]
-    found = [_port_conflict(offers, owners)]
+    conflicts = [_port_conflict(offers, owners)]
     for rule in _RULES:
         disagreeing = sum(
             rule.compared(offer, oldest) and rule.value(offer) != rule.value(oldest)
             for offer in offers
         )
         used = f"using {rule.property} {_text(rule.shown(oldest))} from cluster {oldest.cluster}"
-        found.append(_conflict(rule.reason, used, disagreeing, len(offers)))
-    return tuple(conflict for conflict in found if conflict is not None)
+        conflicts.append(_conflict(rule.reason, used, disagreeing, len(offers)))
+    return tuple(conflict for conflict in conflicts if conflict is not None)
 
 
 def _port_conflict(offers: Sequence[Offer], owners: Mapping[Port, str]) -> Conflict | None:

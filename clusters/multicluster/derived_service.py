@@ -169,5 +169,5 @@ def _normalized(spec: Manifest) -> list[object]:
 def _port_fields(port: object) -> object:
     if not isinstance(port, dict):
         return None
-    found = [port.get(name) or None for name in ("name", "port", "appProtocol", "nodePort")]
-    return [*found, port.get("protocol") or "TCP", port.get("targetPort") or port.get("port")]
+    fields = [port.get(name) or None for name in ("name", "port", "appProtocol", "nodePort")]
+    return [*fields, port.get("protocol") or "TCP", port.get("targetPort") or port.get("port")]

@@ -22,7 +22,11 @@ def as_written(merged: Merged, observed: Manifest, slices: Sequence[Manifest]) -
     """Return ``merged`` with the type and ports of the existing import, which has ``slices``."""
     spec = mapping(observed.get("spec"))
     ports = _ports_of(spec)
-    served = {(source_cluster_of(one), port.name) for one in slices for port in _ports_of(one)}
+    served = {
+        (source_cluster_of(manifest), port.name)
+        for manifest in slices
+        for port in _ports_of(manifest)
+    }
     # The ports of the first export win whatever the unknown exports declare.
     first = merged.offers.get(next(iter(exporters_since(observed)), ""))
     winners = () if first is None else first.ports
@@ -30,7 +34,7 @@ def as_written(merged: Merged, observed: Manifest, slices: Sequence[Manifest]) -
         cluster: {
             new.name: old.name
             for old, new in _successors(ports, offer.ports)
-            if (cluster, old.name) in served or any(same_port(new, one) for one in winners)
+            if (cluster, old.name) in served or any(same_port(new, winner) for winner in winners)
         }
         for cluster, offer in merged.offers.items()
     }
@@ -44,9 +48,9 @@ def _ports_of(holder: Manifest) -> tuple[Port, ...]:
 
 def _successors(written: Sequence[Port], offered: Sequence[Port]) -> Iterator[tuple[Port, Port]]:
     """Pair each written port with the offered port that has its name, or else its number."""
-    taken = {one.name for one in written}
-    by_name = {(one.name, one.protocol): one for one in offered}
-    by_number = {(one.port, one.protocol): one for one in offered if one.name not in taken}
+    taken = {port.name for port in written}
+    by_name = {(port.name, port.protocol): port for port in offered}
+    by_number = {(port.port, port.protocol): port for port in offered if port.name not in taken}
     for old in written:
         if new := by_name.get((old.name, old.protocol)) or by_number.get((old.port, old.protocol)):
             yield old, new

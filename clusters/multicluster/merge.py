@@ -56,7 +56,9 @@ class Merged:
         """Return the names of the merged ports that ``cluster`` serves."""
         offer = self.offers.get(cluster)
         own = () if offer is None else offer.ports
-        declared = (port.name for port in self.ports if any(same_port(port, one) for one in own))
+        declared = (
+            port.name for port in self.ports if any(same_port(port, offered) for offered in own)
+        )
         return frozenset(declared).union(self.stand_ins.get(cluster, {}).values())
 
 
@@ -67,8 +69,8 @@ def merge(
 
     ``since`` is the previous :attr:`Merged.since`, if a ServiceImport exists.
     """
-    found = (read_offer(cluster, export) for cluster, export in exports.items())
-    if not (by_cluster := {offer.cluster: offer for offer in found if offer is not None}):
+    readings = (read_offer(cluster, export) for cluster, export in exports.items())
+    if not (by_cluster := {offer.cluster: offer for offer in readings if offer is not None}):
         return None
     added_at = dict(since or {})
     offers = _ranked(by_cluster, added_at, now)
@@ -77,7 +79,10 @@ def merge(
     return Merged(
         decider=offers[0],
         ports=ports,
-        offers={offer.cluster: offer for offer in sorted(offers, key=lambda one: one.cluster)},
+        offers={
+            offer.cluster: offer
+            for offer in sorted(offers, key=lambda candidate: candidate.cluster)
+        },
         conflicts=conflicts_of(offers, {port: owners[port] for port in ports}),
         since={offer.cluster: added_at.get(offer.cluster, now) for offer in offers},
     )
@@ -152,6 +157,6 @@ def _under_written_names(
 ) -> tuple[Port, ...]:
     """Rename endpoint ports, and keep those that the import has by name and protocol."""
     written = {(port.name, port.protocol) for port in merged.ports}
-    found = (port._replace(name=renamed.get(port.name, port.name)) for port in ports)
-    by_name = {port.name: port for port in found if (port.name, port.protocol) in written}
+    renamed_ports = (port._replace(name=renamed.get(port.name, port.name)) for port in ports)
+    by_name = {port.name: port for port in renamed_ports if (port.name, port.protocol) in written}
     return tuple(sorted(by_name.values(), key=Port.sort_key))

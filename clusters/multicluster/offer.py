@@ -86,11 +86,11 @@ def read_offer(cluster: str, export: ExportedService) -> Offer | None:
 
 def _ports(value: object) -> tuple[Port, ...]:
     """Return the valid ports. Of two conflicting ports, the first in sort order wins."""
-    found: list[Port] = []
+    ports: list[Port] = []
     for port in read_ports(value or None, "", []) or ():
-        if port.port is not None and not refusal((port,)) and fits(port, found):
-            found.append(port)
-    return tuple(found)
+        if port.port is not None and not refusal((port,)) and fits(port, ports):
+            ports.append(port)
+    return tuple(ports)
 
 
 def fits(port: Port, others: list[Port]) -> bool:

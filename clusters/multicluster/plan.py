@@ -77,13 +77,17 @@ def observed_of(key: ServiceKey, manifests: Iterable[Manifest]) -> Observed:
     for manifest in managed(manifests):
         by_kind.setdefault(str(manifest.get("kind")), []).append(manifest)
     imports = by_kind.get("ServiceImport", [])
-    services = [one for one in by_kind.get("Service", ()) if names.derived_from(one) == key]
-    derived = [one for one in services if one["metadata"]["name"] == names.derived_name(key)]
+    services = [
+        service for service in by_kind.get("Service", ()) if names.derived_from(service) == key
+    ]
+    derived = [
+        service for service in services if service["metadata"]["name"] == names.derived_name(key)
+    ]
     return Observed(
         service_import=imports[0] if imports else None,
         derived=derived[0] if derived else None,
         slices=tuple(by_kind.get("EndpointSlice", ())),
-        copies=tuple(one for one in services if one not in derived),
+        copies=tuple(service for service in services if service not in derived),
     )
 
 
@@ -99,14 +103,14 @@ def managed(manifests: Iterable[Manifest]) -> list[Manifest]:
     Other MCS controllers name their derived Services as we do, so an unmarked one is theirs if the
     ServiceImport is.
     """
-    objects = [one for one in manifests if one.get("kind") != "ServiceExport"]
+    objects = [manifest for manifest in manifests if manifest.get("kind") != "ServiceExport"]
     if foreign_import(objects) is None:
         return objects
     return [
-        one
-        for one in objects
-        if one.get("kind") == "EndpointSlice"
-        or names.text_of(one, "annotations", names.ANNOTATION_DERIVED) is not None
+        manifest
+        for manifest in objects
+        if manifest.get("kind") == "EndpointSlice"
+        or names.text_of(manifest, "annotations", names.ANNOTATION_DERIVED) is not None
     ]
 
 
@@ -293,6 +297,6 @@ def _removal(
         status = status_change(None, existing, refusal="", now=given.now)
         rest = _repairs(key, observed, kept) or _present(status)
         return Plan((*plan.changes, *rest), plan.refused)
-    obsolete = [one for one in (derived, existing) if one is not None]
+    obsolete = [manifest for manifest in (derived, existing) if manifest is not None]
     deletes = (SliceChange(ChangeOp.DELETE, manifest) for manifest in obsolete)
     return Plan((*plan.changes, *deletes), plan.refused)

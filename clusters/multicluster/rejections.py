@@ -24,7 +24,10 @@ def without_rejected(spec: Manifest, refusal: str) -> Manifest:
     rejected = {name for word, names in _OPTIONAL.items() if word in refusal for name in names}
     spec = {name: value for name, value in spec.items() if name not in rejected}
     if "appProtocol" in refusal:
-        spec["ports"] = [{k: v for k, v in p.items() if k != "appProtocol"} for p in spec["ports"]]
+        spec["ports"] = [
+            {field: setting for field, setting in port.items() if field != "appProtocol"}
+            for port in spec["ports"]
+        ]
     return single_stack(spec) if _TOO_MANY_IPS.search(refusal) else spec
 
 

@@ -41,11 +41,11 @@ def _port(port: Port) -> Manifest:
 def affinity(merged: Merged) -> Manifest:
     """Return the session affinity fields, which ServiceImport and Service share."""
     decider = merged.decider
-    found: Manifest = {"sessionAffinity": decider.affinity}
+    fields: Manifest = {"sessionAffinity": decider.affinity}
     if decider.affinity == CLIENT_IP:
         seconds = {"timeoutSeconds": decider.affinity_seconds}
-        found["sessionAffinityConfig"] = {"clientIP": seconds}
-    return found
+        fields["sessionAffinityConfig"] = {"clientIP": seconds}
+    return fields
 
 
 def _addresses(derived: Manifest | None) -> tuple[list[str], list[str]]:

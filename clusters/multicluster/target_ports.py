@@ -27,7 +27,9 @@ def with_target_ports(
     A port without endpoints keeps the value that it has in the ``observed`` Service.
     """
     numbers = defaultdict[str, set[int]](set)
-    for port in (one for some in endpoints for ports in port_sets(some) for one in ports or ()):
+    for port in (
+        port for of_cluster in endpoints for ports in port_sets(of_cluster) for port in ports or ()
+    ):
         if port.port is not None:
             numbers[port.name].add(port.port)
     before, ports = _ports_by_name(mapping(observed).get("spec")), _ports_by_name(spec)

@@ -129,11 +129,13 @@ class Combination:
         """Return the result of :func:`combine` for ``slices``, which are keyed by object."""
         before, self._readings = self._readings, dict(slices)
         if not self._claims or not self._apply(_changed_claims(before, slices)):
-            found = combine(slices.values(), endpoints)
-            claims = sorted((one for some in slices.values() for one in some.claims), key=_ORDER)
-            self._claims = claims if len(claims) == len(found[0]) else []
-            self._endpoints = Endpoints(found[0])
-            return self._endpoints, found[1]
+            combined = combine(slices.values(), endpoints)
+            claims = sorted(
+                (claim for reading in slices.values() for claim in reading.claims), key=_ORDER
+            )
+            self._claims = claims if len(claims) == len(combined[0]) else []
+            self._endpoints = Endpoints(combined[0])
+            return self._endpoints, combined[1]
         skipped = {item for reading in slices.values() for item in reading.skipped}
         return self._endpoints, tuple(sorted(skipped, key=skipped_key))
 
@@ -143,9 +145,9 @@ class Combination:
         """Return :meth:`of` for ``slices``, but parse and merge the endpoints on first use."""
 
         def merge() -> tuple[Endpoint, ...]:
-            return self.of({name: parsed(one) for name, one in slices.items()}, None)[0]
+            return self.of({name: parsed(content) for name, content in slices.items()}, None)[0]
 
-        readings = (one for one in slices.values() if isinstance(one, Reading))
+        readings = (content for content in slices.values() if isinstance(content, Reading))
         skipped = {item for reading in readings for item in reading.skipped}
         return LazyEndpoints(merge), tuple(sorted(skipped, key=skipped_key))
 
@@ -164,7 +166,7 @@ class Combination:
             edits.append((index, claim.endpoint))
         self._endpoints = self._endpoints.edited(edits)
         # The count differs if a slice repeats one of its own claims.
-        return 0 < len(claims) == sum(len(one.claims) for one in self._readings.values())
+        return 0 < len(claims) == sum(len(reading.claims) for reading in self._readings.values())
 
 
 def _changed_claims(before: Mapping[Any, Reading], after: Mapping[Any, Reading]) -> Delta[Claim]:
@@ -194,12 +196,12 @@ def under_ports(
     """
     if all(ports != () and carried(ports) == ports for ports in port_sets(endpoints)):
         return endpoints
-    found: dict[tuple[str, PortSet], Endpoint] = {}
+    endpoints_by_identity: dict[tuple[str, PortSet], Endpoint] = {}
     for endpoint in sorted(endpoints, key=_preferred_last):
         ports = carried(endpoint.ports)
         if ports != ():
-            found[endpoint.address, ports] = replace(endpoint, ports=ports)
-    return sorted(found.values(), key=order_of)
+            endpoints_by_identity[endpoint.address, ports] = replace(endpoint, ports=ports)
+    return sorted(endpoints_by_identity.values(), key=order_of)
 
 
 def _preferred_last(endpoint: Endpoint) -> tuple[bool, bool, bool, str]:

@@ -46,8 +46,8 @@ class Deferred:
     def reading(self) -> Reading:
         """Return what parsing the object on arrival would have returned."""
         if isinstance(self._content, str):
-            found = self._parse(orjson.loads(self._content))
-            self._content = Reading(found.claims, found.skipped, self.trigger, self._arrival)
+            content = self._parse(orjson.loads(self._content))
+            self._content = Reading(content.claims, content.skipped, self.trigger, self._arrival)
         return self._content
 
     def _parse(self, fields: Manifest) -> Reading:
@@ -84,11 +84,11 @@ def parsed(content: Reading | Deferred) -> Reading:
 def parse_in_steps(contents: Iterable[object]) -> Iterator[None]:
     """Parse the deferred objects among ``contents``, and yield whenever a step is long enough."""
     size = 0
-    for one in contents:
-        if isinstance(one, Deferred):
-            size += one.unparsed_size
+    for content in contents:
+        if isinstance(content, Deferred):
+            size += content.unparsed_size
             with suppress(Exception):  # The next reader meets the bug again, and reports it.
-                one.reading()
+                content.reading()
         if size >= _STEP_SIZE:
             size = 0
             yield

@@ -137,20 +137,20 @@ def service_facts(
 
 def _target_ports(ports: Any) -> tuple[Port, ...]:  # noqa: ANN401 - a list that read_ports accepted
     targets = [
-        one | {"port": one.get("targetPort", one.get("port"))} for one in map(mapping, ports)
+        port | {"port": port.get("targetPort", port.get("port"))} for port in map(mapping, ports)
     ]
     return tuple(port for port in read_ports(targets, "", []) or () if port.port)
 
 
 def _exported_texts(value: object) -> dict[str, str] | None:
     """Return the labels or annotations to export, or None if empty or over the size limit."""
-    found = {
+    exportable = {
         name: text
         for name, text in mapping(value).items()
         if _short_text(name) and isinstance(text, str) and is_encodable(text)
     }
-    size = sum(len(name.encode()) + len(text.encode()) for name, text in found.items())
-    return found if found and size <= _MAX_EXPORTED_BYTES else None
+    size = sum(len(name.encode()) + len(text.encode()) for name, text in exportable.items())
+    return exportable if exportable and size <= _MAX_EXPORTED_BYTES else None
 
 
 def export_facts(manifest: Manifest) -> ExportFacts:

@@ -19,16 +19,18 @@ def frontends_of(manifest: Manifest) -> tuple[Frontend, ...]:
         addresses += _list(spec.get("clusterIPs")) or [spec.get("clusterIP")]
     if external:
         balancer = _mapping(_mapping(manifest.get("status")).get("loadBalancer"))
-        addresses += [_mapping(one).get("ip") for one in _list(balancer.get("ingress"))]
-    addresses = [one for one in addresses if isinstance(one, str) and one not in {"", "None"}]
-    found = []
+        addresses += [_mapping(ingress).get("ip") for ingress in _list(balancer.get("ingress"))]
+    addresses = [
+        address for address in addresses if isinstance(address, str) and address not in {"", "None"}
+    ]
+    frontends = []
     for port in map(_mapping, _list(spec.get("ports"))):
         name, protocol = str(port.get("name") or ""), str(port.get("protocol") or "TCP")
         if isinstance(port.get("port"), int):
-            found += [Frontend(name, protocol, one, port["port"]) for one in addresses]
+            frontends += [Frontend(name, protocol, address, port["port"]) for address in addresses]
         if external and isinstance(port.get("nodePort"), int):
-            found.append(Frontend(name, protocol, "", port["nodePort"]))
-    return tuple(found)
+            frontends.append(Frontend(name, protocol, "", port["nodePort"]))
+    return tuple(frontends)
 
 
 def _mapping(value: object) -> Manifest:

@@ -86,5 +86,5 @@ def _cost(manifest: Manifest | None) -> int:
     subsets = None if manifest is None else manifest.get("subsets")
     lists = [endpoints]
     if isinstance(subsets, list):
-        lists += [one.get("addresses") for one in subsets if isinstance(one, dict)]
-    return _OBJECT_COST + sum(len(one) for one in lists if isinstance(one, list))
+        lists += [subset.get("addresses") for subset in subsets if isinstance(subset, dict)]
+    return _OBJECT_COST + sum(len(entries) for entries in lists if isinstance(entries, list))

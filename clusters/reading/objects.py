@@ -169,15 +169,15 @@ def read_ports(value: object, name: str, skipped: list[Skipped]) -> PortSet:
     if not isinstance(value, list) or len(value) > MAX_PORTS:
         skipped.append(Skipped("bad_ports", name))
         return ()
-    found: set[Port] = set()
+    ports: set[Port] = set()
     for item in value:
         try:
-            found.add(_port(item))
+            ports.add(_port(item))
         except Unusable:
             skipped.append(Skipped("bad_port", name))
     if not value:
         skipped.append(Skipped("no_ports", name))
-    return tuple(sorted(found, key=Port.sort_key))
+    return tuple(sorted(ports, key=Port.sort_key))
 
 
 def read_conditions(value: object) -> tuple[bool, bool, bool]:
@@ -222,9 +222,15 @@ class _EntryFields(NamedTuple):
     target_ref: TargetRef
 
     def matches(self, claim: Claim) -> bool:
-        one = claim.endpoint
-        conditions = one.ready, one.serving, one.terminating
-        return self == (one.ports, conditions, attributes_of(one), claim.uid, one.target_ref)
+        endpoint = claim.endpoint
+        conditions = endpoint.ready, endpoint.serving, endpoint.terminating
+        return self == (
+            endpoint.ports,
+            conditions,
+            attributes_of(endpoint),
+            claim.uid,
+            endpoint.target_ref,
+        )
 
     def claim(self, address: str) -> Claim:
         rest: tuple[Any, ...] = (*self.attributes, self.target_ref)
@@ -243,10 +249,10 @@ def _entry_fields(
 
 def _first_address(value: object) -> str | None:
     """Return an address that identifies a rejected endpoint in reports."""
-    found: Any = value.get("addresses", value.get("ip")) if isinstance(value, dict) else None
-    if isinstance(found, list):
-        found = found[0] if found else None
-    return None if found is None else _printable(found)
+    address: Any = value.get("addresses", value.get("ip")) if isinstance(value, dict) else None
+    if isinstance(address, list):
+        address = address[0] if address else None
+    return None if address is None else _printable(address)
 
 
 def _slice_entry(entry: object, ports: PortSet) -> tuple[list[object], _EntryFields]:

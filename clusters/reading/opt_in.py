@@ -42,7 +42,9 @@ def opt_in_typos(annotations: Mapping[str, str], labels: Mapping[str, str]) -> I
 def _misspellings(annotations: Mapping[str, str]) -> Iterator[str]:
     """Compare a bounded number of annotations, and those under our own prefix first."""
     unknown = annotations.keys() - _NAMES.values()
-    near = [n for n in unknown if "/" in n and len(n.rpartition("/")[2]) in _NEAR_LENGTHS]
+    near = [
+        name for name in unknown if "/" in name and len(name.rpartition("/")[2]) in _NEAR_LENGTHS
+    ]
     near.sort(key=lambda name: (not name.startswith(PREFIX), name))
     for name in near[:_MOST_COMPARED]:
         meant = _meant(name)
@@ -54,5 +56,7 @@ def _meant(name: str) -> str | None:
     """Return the opt-in annotation that ``name`` resembles in both its prefix and its last part."""
     prefix, _, last = name.lower().rpartition("/")
     if prefix.startswith("replicator.") or get_close_matches(prefix, [PREFIX], 1, _NEAR):
-        return next((_NAMES[one] for one in get_close_matches(last, _NAMES, 1, _NEAR)), None)
+        return next(
+            (_NAMES[candidate] for candidate in get_close_matches(last, _NAMES, 1, _NEAR)), None
+        )
     return None

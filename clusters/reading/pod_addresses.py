@@ -41,7 +41,9 @@ class PodAddresses:
             (self._written if owner else self.pods).setdefault(address, {})[named] = name
             if owner is None and address in self._written:
                 users = self._written[address].items()
-                affected.update(ServiceKey(one.namespace, service) for one, service in users)
+                affected.update(
+                    ServiceKey(reference.namespace, service) for reference, service in users
+                )
         return affected
 
 
@@ -64,12 +66,12 @@ def _addresses(manifest: Manifest, owner: ServiceKey | None) -> dict[str, str]:
     # A team's own slice can name any address. A file has no UID, and no other team writes it.
     if manifest["metadata"].get("uid") and not is_from_selector(manifest):
         return {}
-    namespace, found = manifest["metadata"].get("namespace"), dict[str, str]()
+    namespace, pods = manifest["metadata"].get("namespace"), dict[str, str]()
     for address, entry in entries_of(manifest):
         target = entry.get("targetRef")
         pod = (
             target.get("name") if isinstance(target, dict) and target.get("kind") == "Pod" else None
         )
         if isinstance(pod, str):
-            found[address] = f"{namespace}/{pod}"
-    return {} if found and (is_ours(manifest) or is_imported(manifest)) else found
+            pods[address] = f"{namespace}/{pod}"
+    return {} if pods and (is_ours(manifest) or is_imported(manifest)) else pods

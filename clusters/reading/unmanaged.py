@@ -28,7 +28,9 @@ class UnmanagedSlices:
         labels = (text_of(manifest, "labels", name) for name in (LABEL_PROXIED, LABEL_SERVICE))
         if service := next(filter(None, labels), None):
             self._keys[named] = key = ServiceKey(named.namespace, service)
-            ready = frozenset(address for address, one in entries_of(manifest) if _is_ready(one))
+            ready = frozenset(
+                address for address, entry in entries_of(manifest) if _is_ready(entry)
+            )
             self._ready.setdefault(key, {})[named.name] = ready
 
     def of(self, key: ServiceKey) -> Mapping[str, frozenset[str]]:

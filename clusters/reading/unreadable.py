@@ -38,4 +38,4 @@ class Unreadable:
 
     def error_of(self, key: ServiceKey) -> Exception | None:
         """Return the error of one of a service's objects."""
-        return next((one.error for one in self.services.get(key, {}).values()), None)
+        return next((failure.error for failure in self.services.get(key, {}).values()), None)

@@ -47,7 +47,7 @@ class SliceBatches:
         A deferred slice's endpoints are deferred with it, as are replacement endpoints that do not
         fit in another slice.
         """
-        shards = {one.name: shard for shard, one in slices.items()}
+        shards = {observed.name: shard for shard, observed in slices.items()}
         queued = [name for name in self._outdated if name in shards]
         for name in queued[: self.at_once if self.again else None]:
             del self._outdated[name]
@@ -56,11 +56,15 @@ class SliceBatches:
         self.again()
         later = _addresses([slices.pop(shards[name]) for name in queued[self.at_once :]])
         now = _addresses(slices.values())
-        staying = [one for one in endpoints if one.address in now]
-        new = [one for one in endpoints if one.address not in later and one.address not in now]
+        staying = [endpoint for endpoint in endpoints if endpoint.address in now]
+        new = [
+            endpoint
+            for endpoint in endpoints
+            if endpoint.address not in later and endpoint.address not in now
+        ]
         wanted = max(len(now), len(endpoints) - len(later))
         return staying + new[: wanted - len(staying)]
 
 
 def _addresses(slices: Iterable[Observed]) -> set[str]:
-    return {address for one in slices for unit in one.units for address in unit.addresses}
+    return {address for observed in slices for unit in observed.units for address in unit.addresses}

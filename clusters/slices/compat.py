@@ -40,8 +40,8 @@ def in_format_1_0(manifest: Manifest) -> Manifest | None:
     Version 1.0 recognizes slices by a name prefix and reads published readiness from ``serving``.
     ``ready`` does not change, so kube-proxy keeps routing as before, but without a fallback.
     """
-    annotations, found = texts(manifest, "annotations"), observe(manifest)
-    if annotations.pop(ANNOTATION_FORMAT, None) is None or found.stored is None:
+    annotations, observed = texts(manifest, "annotations"), observe(manifest)
+    if annotations.pop(ANNOTATION_FORMAT, None) is None or observed.stored is None:
         return None
     for name in _NEWER_ANNOTATIONS:
         annotations.pop(name, None)
@@ -49,10 +49,12 @@ def in_format_1_0(manifest: Manifest) -> Manifest | None:
     if not is_joined(manifest) and not is_proxied(manifest):
         labels.pop(LABEL_PROXIED, None)
         labels.pop(LABEL_HEADLESS, None)
-    service, group, shard = found.stored
+    service, group, shard = observed.stored
     key = ServiceKey(manifest["metadata"]["namespace"], service)
-    listed = (unit for unit in found.units if not unit.omitted)
-    units = (replace(u, serving=u.published[1]) if u.published else u for u in listed)
+    listed = (unit for unit in observed.units if not unit.omitted)
+    units = (
+        replace(unit, serving=unit.published[1]) if unit.published else unit for unit in listed
+    )
     prefix = JOINED_PREFIX if is_joined(manifest) else NAME_PREFIX
     metadata = {
         "name": slice_name(key, group, shard, prefix),

@@ -190,16 +190,20 @@ def units_of(
     """
     alone: dict[str, Unit] = {}
     named: dict[Endpoint, list[Endpoint]] = {}
-    for one in endpoints:
-        if not proxied and one.hostname and is_dns_label(one.hostname):
-            named.setdefault(replace(one, address="", ports=None), []).append(one)
-        elif one.address not in alone:
-            alone[one.address] = _unit(one, (one.address,), hostnames=hostnames, local=local)
+    for endpoint in endpoints:
+        if not proxied and endpoint.hostname and is_dns_label(endpoint.hostname):
+            named.setdefault(replace(endpoint, address="", ports=None), []).append(endpoint)
+        elif endpoint.address not in alone:
+            alone[endpoint.address] = _unit(
+                endpoint, (endpoint.address,), hostnames=hostnames, local=local
+            )
     units = list(alone.values())
     for group in named.values():
-        group.sort(key=lambda one: numeric_key(one.address))
+        group.sort(key=lambda endpoint: numeric_key(endpoint.address))
         for start in range(0, len(group), MAX_ADDRESSES):
-            addresses = dict.fromkeys(one.address for one in group[start : start + MAX_ADDRESSES])
+            addresses = dict.fromkeys(
+                endpoint.address for endpoint in group[start : start + MAX_ADDRESSES]
+            )
             units.append(_unit(group[start], tuple(addresses), local=local))
     return tuple(sorted(units, key=ORDER))
 
@@ -253,36 +257,36 @@ class Desired:
     belonging: SliceOwner = NOWHERE
 
     def labels(self) -> dict[str, str]:
-        found = {LABEL_MANAGED_BY: MANAGED_BY, LABEL_SOURCE_CLUSTER: self.group.cluster}
+        labels = {LABEL_MANAGED_BY: MANAGED_BY, LABEL_SOURCE_CLUSTER: self.group.cluster}
         if not self.belonging.joined:
-            found[LABEL_SERVICE] = label_value(self.service.name)
-        found[LABEL_PROXIED] = self.belonging.proxied or derived_name(self.service)
+            labels[LABEL_SERVICE] = label_value(self.service.name)
+        labels[LABEL_PROXIED] = self.belonging.proxied or derived_name(self.service)
         if self.belonging.headless:
-            found[LABEL_HEADLESS] = ""
-        return found
+            labels[LABEL_HEADLESS] = ""
+        return labels
 
     def owners(self, observed: Manifest) -> list[Any]:
         """Return the desired owner references, preserving unrelated ones from ``observed``."""
         return owned_by(observed, self.belonging.owner)
 
     def annotations(self, *, with_zones: bool = True) -> dict[str, str]:
-        found = {ANNOTATION_KEY: key_annotation(self.service.name, self.group, self.shard)}
+        by_key = {ANNOTATION_KEY: key_annotation(self.service.name, self.group, self.shard)}
         off = {unit.addresses[0]: unit.published for unit in self.units if unit.published}
         if off:
-            found[ANNOTATION_PUBLISHED] = published.encode(off)
+            by_key[ANNOTATION_PUBLISHED] = published.encode(off)
         if omitted := [unit for unit in self.units if unit.omitted or unit.fallback]:
             entries = [unit.manifest() for unit in sorted(omitted, key=ORDER)]
-            found[ANNOTATION_OMITTED] = compact_json(entries)
+            by_key[ANNOTATION_OMITTED] = compact_json(entries)
         zones = {unit.addresses[0]: unit.zone for unit in self.units if unit.zone}
         if with_zones and (text := published.encode_zones(zones)):
-            found[ANNOTATION_ZONES] = text
-        found[ANNOTATION_FORMAT] = self._format(has_zones=ANNOTATION_ZONES in found)
+            by_key[ANNOTATION_ZONES] = text
+        by_key[ANNOTATION_FORMAT] = self._format(has_zones=ANNOTATION_ZONES in by_key)
         if self.belonging.name_holders:
-            found[ANNOTATION_NAME_HOLDERS] = self.belonging.name_holders
+            by_key[ANNOTATION_NAME_HOLDERS] = self.belonging.name_holders
         if self.belonging.last_valid:
-            found[ANNOTATION_LAST_VALID] = self.belonging.last_valid
+            by_key[ANNOTATION_LAST_VALID] = self.belonging.last_valid
         pods = _pods_annotation(self.units)
-        return found if pods is None else {**found, ANNOTATION_PODS: pods}
+        return by_key if pods is None else {**by_key, ANNOTATION_PODS: pods}
 
     def _format(self, *, has_zones: bool) -> str:
         """Return the oldest format that has all features of this slice."""

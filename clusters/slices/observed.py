@@ -75,10 +75,10 @@ class Observed:
     def published_endpoints(self) -> list[Endpoint]:
         """Return the endpoints as their cluster last published them, undoing routing."""
         legacy = ANNOTATION_FORMAT not in texts(self.manifest, "annotations")
-        found = []
+        endpoints = []
         for unit in self.units:
             ready, serving = unit.published or (unit.ready, unit.serving)
-            found += [
+            endpoints += [
                 Endpoint(
                     address,
                     self.ports,
@@ -92,7 +92,7 @@ class Observed:
                 )
                 for address in unit.addresses
             ]
-        return found
+        return endpoints
 
     def holds_exactly(self, units: Sequence[Unit]) -> bool:
         """Return whether the entries equal ``units`` (which must be unique), in any order."""
@@ -118,8 +118,8 @@ class Observed:
 
 def _managed_metadata(manifest: Manifest, part: str, names: tuple[str, ...]) -> dict[str, str]:
     """Return the labels or annotations of ``manifest`` whose keys are in ``names``."""
-    found = texts(manifest, part)
-    return {name: found[name] for name in names if name in found}
+    entries = texts(manifest, part)
+    return {name: entries[name] for name in names if name in entries}
 
 
 def observe(manifest: Manifest) -> Observed:
@@ -152,7 +152,9 @@ def observe(manifest: Manifest) -> Observed:
 def _with_omitted(listed: list[Unit | None], omitted: list[Unit | None]) -> list[Unit | None]:
     """Join both lists of entries. A fallback endpoint is in both, and becomes one entry."""
     omitted = list(omitted)
-    recorded = {one.addresses: (at, one) for at, one in enumerate(omitted) if one and one.published}
+    recorded = {
+        unit.addresses: (at, unit) for at, unit in enumerate(omitted) if unit and unit.published
+    }
     units = []
     for unit in listed:
         is_fallback = unit and unit.serving and unit.terminating and not unit.ready
@@ -187,18 +189,18 @@ def as_written(manifest: Manifest, written: Manifest, desired: Desired) -> Obser
     pods = ANNOTATION_PODS in written["metadata"]["annotations"] or not any(map(_POD, units))
     if not pods or (manifest.get("endpoints") or []) != written["endpoints"]:
         return None
-    found = replace(observe({**manifest, "endpoints": []}), manifest=manifest, units=units)
-    return found if found.in_sync_with(desired) else None
+    observed = replace(observe({**manifest, "endpoints": []}), manifest=manifest, units=units)
+    return observed if observed.in_sync_with(desired) else None
 
 
 def _decoded(manifest: Manifest, annotation: str, kind: type[_T]) -> _T:
     """Return a JSON annotation's value; an empty ``kind`` if it is missing or invalid."""
     text = text_of(manifest, "annotations", annotation)
     try:
-        found = text and json.loads(text)
+        decoded = text and json.loads(text)
     except (ValueError, RecursionError):
         return kind()
-    return found if isinstance(found, kind) else kind()
+    return decoded if isinstance(decoded, kind) else kind()
 
 
 def _is_address(value: object) -> bool:

@@ -149,17 +149,17 @@ def full_plan(
     """
     memory = PlanCache() if memory is None else memory
     remote = {cluster: _limit_port_sets(endpoints) for cluster, endpoints in remote.items()}
-    found = memory.recall(remote, observed, (limit, belonging))
-    if not found.others and not any(found.rest.values()):
+    recalled = memory.recall(remote, observed, (limit, belonging))
+    if not recalled.others and not any(recalled.rest.values()):
         return Plan()
-    wanted, refused = _wanted(key, found.rest)
+    wanted, refused = _wanted(key, recalled.rest)
     unsettled = set(wanted)
     settled: dict[GroupKey, dict[int, Settled]] = {}
-    for one in found.settled:
-        wanted.setdefault(one.group, (one.observed.ports, []))
-        settled.setdefault(one.group, {})[one.shard] = one
+    for settled_slice in recalled.settled:
+        wanted.setdefault(settled_slice.group, (settled_slice.observed.ports, []))
+        settled.setdefault(settled_slice.group, {})[settled_slice.shard] = settled_slice
     name_of = partial(belonging.slice_name, key)
-    placed, extra = _place(name_of, partial(_shards, wanted, memory.read, limit), found.others)
+    placed, extra = _place(name_of, partial(_shards, wanted, memory.read, limit), recalled.others)
     changes: list[SliceChange] = []
     for group_key in sorted({*unsettled, *placed}):
         ports, endpoints = wanted.get(group_key, (None, []))
@@ -167,9 +167,9 @@ def full_plan(
         usable = {shard: item for shard, item in holders.items() if item.family == group_key.family}
         extra += (item for shard, item in holders.items() if shard not in usable)
         in_sync = settled.get(group_key, {})
-        for one in memory.invalidate_overlapping(in_sync, endpoints, usable.values()):
-            usable[one.shard] = one.observed
-            endpoints += one.endpoints
+        for settled_slice in memory.invalidate_overlapping(in_sync, endpoints, usable.values()):
+            usable[settled_slice.shard] = settled_slice.observed
+            endpoints += settled_slice.endpoints
         due = memory.batches.take(usable, endpoints)
         group = _Group(
             service=key,
@@ -200,7 +200,7 @@ def _limit_port_sets(endpoints: Collection[Endpoint]) -> Collection[Endpoint]:
     if len(endpoints) <= MOST_PORT_SETS or len(endpoints.port_sets) <= MOST_PORT_SETS:
         return endpoints
     first = {*nsmallest(MOST_PORT_SETS, endpoints.port_sets, key=port_key)}
-    return Endpoints([one for one in endpoints if one.ports in first])
+    return Endpoints([endpoint for endpoint in endpoints if endpoint.ports in first])
 
 
 def _order(change: SliceChange) -> tuple[int, str]:
@@ -239,7 +239,7 @@ def _shards(
     wanted: Mapping[GroupKey, tuple[PortSet, list[Endpoint]]], read: Iterable[Observed], limit: int
 ) -> dict[GroupKey, int]:
     """Return an upper bound on the number of shards in each group."""
-    alike = Counter((one.family, one.ports) for one in read)
+    alike = Counter((observed.family, observed.ports) for observed in read)
     return {
         group: alike[group.family, ports] + len(endpoints) // limit + 1
         for group, (ports, endpoints) in wanted.items()
@@ -324,10 +324,10 @@ def _pack(group: _Group, limit: int) -> list[_Slot]:
         return list(slots.values())
     for slot in slots.values():
         slot.dirty = slot.observed is not None and not slot.observed.holds_exactly(slot.units)
-    for shard, one in group.settled.items():
-        if len(one.units) < limit:
-            slots[shard] = _Slot(shard, one.observed, settled=True)
-            for unit in one.units:
+    for shard, settled in group.settled.items():
+        if len(settled.units) < limit:
+            slots[shard] = _Slot(shard, settled.observed, settled=True)
+            for unit in settled.units:
                 slots[shard].add(unit)
     _assign(unassigned, slots, group.taken.union(group.settled), limit)
     return [slots[shard] for shard in sorted(slots)]

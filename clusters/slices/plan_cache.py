@@ -83,19 +83,19 @@ class PlanCache:
         if options != self._options:
             self._settled, self._endpoints, self._rest, self._expected = {}, {}, {}, {}
             self._options = options
-        self._update_slices({one["metadata"]["name"]: one for one in observed})
+        self._update_slices({manifest["metadata"]["name"]: manifest for manifest in observed})
         for cluster in sorted({*self._endpoints, *remote}):
             before, after = self._endpoints.get(cluster), Endpoints.of(remote.get(cluster, ()))
             if after is not before:
                 self._endpoints[cluster] = after
                 self._apply(cluster, after.changes_since(before or Endpoints()))
         settled = list(self._settled.values())
-        others = [one for name, one in self._read.items() if name not in self._settled]
+        others = [read for name, read in self._read.items() if name not in self._settled]
         return Found(settled, others, {name: list(self._rest[name].values()) for name in remote})
 
     def _update_slices(self, manifests: Mapping[str, Manifest]) -> None:
-        for name, one in list(self._read.items()):
-            if manifests.get(name) is not one.manifest:
+        for name, observed in list(self._read.items()):
+            if manifests.get(name) is not observed.manifest:
                 self._drop(name)
         for name, manifest in manifests.items():
             if name not in self._read:
@@ -124,18 +124,18 @@ class PlanCache:
     def _observe(self, name: str, manifest: Manifest) -> Observed:
         if name in self._expected:
             written, desired, wanted = self._expected[name]
-            found = as_written(manifest, written, desired)
-            if found is not None and self.settle(found, desired, wanted):
-                return found
+            observed = as_written(manifest, written, desired)
+            if observed is not None and self.settle(observed, desired, wanted):
+                return observed
         return observe(manifest)
 
     def _apply(self, cluster: str, delta: Delta[Endpoint]) -> None:
         """Apply a change of one cluster's endpoints, and unsettle the slices that it outdates."""
         rest = self._rest.setdefault(cluster, {})
         if delta.removed:
-            addresses = {one.address for one in delta.removed}
-            for name, one in list(self._settled.items()):
-                if one.group.cluster == cluster and not one.names.isdisjoint(addresses):
+            addresses = {endpoint.address for endpoint in delta.removed}
+            for name, settled in list(self._settled.items()):
+                if settled.group.cluster == cluster and not settled.names.isdisjoint(addresses):
                     self._unsettle(name)
                     self.batches.add(name)
             if _is_rerouting(delta):
@@ -146,7 +146,9 @@ class PlanCache:
 
     def _unsettle(self, name: str) -> None:
         if (settled := self._settled.pop(name, None)) is not None:
-            self._rest[settled.group.cluster].update({e.identity: e for e in settled.endpoints})
+            self._rest[settled.group.cluster].update(
+                {endpoint.identity: endpoint for endpoint in settled.endpoints}
+            )
 
     def invalidate_overlapping(
         self,
@@ -161,16 +163,23 @@ class PlanCache:
         """
         if not settled:
             return []
-        names = {*names_of(endpoints), *(address for one in others for address in one.addresses)}
-        names -= {one.address for one in endpoints}  # Unique, so not in a settled slice.
-        found: list[Settled] = []
-        while more := [one for one in settled.values() if not names.isdisjoint(one.names)]:
-            for one in more:
-                del settled[one.shard]
-                self._unsettle(one.observed.name)
-                names |= one.names
-            found += more
-        return found
+        names = {
+            *names_of(endpoints),
+            *(address for observed in others for address in observed.addresses),
+        }
+        names -= {endpoint.address for endpoint in endpoints}  # Unique, so not in a settled slice.
+        invalidated: list[Settled] = []
+        while more := [
+            overlapping
+            for overlapping in settled.values()
+            if not names.isdisjoint(overlapping.names)
+        ]:
+            for overlapping in more:
+                del settled[overlapping.shard]
+                self._unsettle(overlapping.observed.name)
+                names |= overlapping.names
+            invalidated += more
+        return invalidated
 
     def settle(self, observed: Observed, desired: Desired, wanted: Mapping[str, Endpoint]) -> bool:
         """Mark a slice as in sync. Return False if it has an address that is not in ``wanted``."""
@@ -203,11 +212,14 @@ class PlanCaches(dict[ServiceKey, PlanCache]):
 
 def _is_rerouting(delta: Delta[Endpoint]) -> bool:
     """Whether routing turned an endpoint on or off. Such writes are ordered in a single plan."""
-    forms = {one.address: type(one) for one in delta.added}
-    return any(forms.get(one.address, type(one)) is not type(one) for one in delta.removed)
+    forms = {endpoint.address: type(endpoint) for endpoint in delta.added}
+    return any(
+        forms.get(endpoint.address, type(endpoint)) is not type(endpoint)
+        for endpoint in delta.removed
+    )
 
 
 def names_of(endpoints: Collection[Endpoint]) -> frozenset[str]:
     """Return the addresses and hostnames of ``endpoints``."""
-    hostnames = [one.hostname for one in endpoints if one.hostname is not None]
-    return frozenset([one.address for one in endpoints] + hostnames)
+    hostnames = [endpoint.hostname for endpoint in endpoints if endpoint.hostname is not None]
+    return frozenset([endpoint.address for endpoint in endpoints] + hostnames)

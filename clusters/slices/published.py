@@ -58,5 +58,10 @@ def encode_zones(zones: Mapping[str, str]) -> str | None:
 
 def decode_zones(value: Mapping[str, object]) -> dict[str, str]:
     """Return the zones by address, skipping invalid parts."""
-    lists = ((zone, found) for zone, found in value.items() if isinstance(found, list))
-    return {one: zone for zone, found in lists for one in found if isinstance(one, str)}
+    lists = ((zone, addresses) for zone, addresses in value.items() if isinstance(addresses, list))
+    return {
+        address: zone
+        for zone, addresses in lists
+        for address in addresses
+        if isinstance(address, str)
+    }

@@ -61,7 +61,7 @@ def search(
     If ``judge`` is nondeterministic, for example because the type uses a clock or random numbers,
     the last rejected case is returned.
     """
-    found: list[tuple[T, Contrast]] = []
+    failures: list[tuple[T, Contrast]] = []
 
     @seed(start)  # not derandomize: that warns under pytest's --hypothesis-seed
     @settings(
@@ -83,15 +83,15 @@ def search(
                 raise
             raise _Escape(error) from None
         if mismatch is not None:
-            found.append((case, mismatch))
+            failures.append((case, mismatch))
             raise _Found
 
     try:
         attempt()
     except (_Found, Flaky):
-        if not found:
+        if not failures:
             raise
-        return found[-1]
+        return failures[-1]
     except _Escape as escape:
         raise escape.args[0] from None
     return None
@@ -139,7 +139,10 @@ def _pool(strategy: SearchStrategy[object], size: int, start: int) -> dict[str, 
     if isinstance(values, Unpooled):
         return values
     distinct = {repr(value): value for value in values}
-    ambiguous = any(distinct[repr(v)] != v and v == v for v in values)  # noqa: PLR0124 - NaN
+    ambiguous = any(
+        distinct[repr(argument)] != argument and argument == argument  # noqa: PLR0124 - NaN
+        for argument in values
+    )
     return Unpooled(values) if ambiguous else distinct
 
 
@@ -159,16 +162,19 @@ def drawn(crdt: Crdt[S], size: int, start: int) -> Pools:
 
     def pool(strategy: SearchStrategy[object]) -> list[object]:
         if id(strategy) not in by_strategy:
-            found = _pool(strategy, size, start)
-            if isinstance(found, Unpooled):
-                by_strategy[id(strategy)] = found
+            pooled = _pool(strategy, size, start)
+            if isinstance(pooled, Unpooled):
+                by_strategy[id(strategy)] = pooled
             else:
-                key = frozenset((type(value), text) for text, value in found.items())
-                values = sorted(found.values(), key=_simplicity)
+                key = frozenset((type(value), text) for text, value in pooled.items())
+                values = sorted(pooled.values(), key=_simplicity)
                 by_strategy[id(strategy)] = by_values.setdefault(key, values)
         return by_strategy[id(strategy)]
 
-    pools = {name: list(map(pool, one.arguments)) for name, one in sorted(crdt.operations.items())}
+    pools = {
+        name: list(map(pool, operation.arguments))
+        for name, operation in sorted(crdt.operations.items())
+    }
     pools = {name: lists for name, lists in pools.items() if all(lists)}
     if not pools:
         raise ValueError(f"{crdt.name}: no operation has arguments to draw; relax their strategies")
@@ -178,7 +184,9 @@ def drawn(crdt: Crdt[S], size: int, start: int) -> Pools:
         for values, strategy in zip(lists, crdt.operations[name].arguments, strict=True)
         if isinstance(values, Unpooled)
     }
-    if linked and (samples := _sample(tuples(*(one for _, one in linked.values())), FEW, start)):
+    if linked and (
+        samples := _sample(tuples(*(strategy for _, strategy in linked.values())), FEW, start)
+    ):
         together = cast("tuple[object, ...]", samples[-1])  # from one example, so that they agree
         for (values, _), value in zip(linked.values(), together, strict=True):
             values[:] = [value]
@@ -196,9 +204,12 @@ def refilled(crdt: Crdt[S], data: DataObject, pools: Pools, size: int) -> Pools:
     for name, lists in pools.items():
         for pool, strategy in zip(lists, crdt.operations[name].arguments, strict=True):
             if isinstance(pool, Unpooled) and id(pool) not in fresh:
-                uses = max(sum(one is pool for one in other) for other in pools.values())
+                uses = max(sum(used is pool for used in other) for other in pools.values())
                 fresh[id(pool)] = Unpooled(data.draw(strategy) for _ in range(size * uses))
-    return {name: [fresh.get(id(one), one) for one in lists] for name, lists in pools.items()}
+    return {
+        name: [fresh.get(id(previous), previous) for previous in lists]
+        for name, lists in pools.items()
+    }
 
 
 def are_plain(pools: Pools) -> bool:
@@ -215,7 +226,10 @@ def redrawn(crdt: Crdt[S], pools: Pools, schedule: Schedule, data: DataObject) -
             return event
         strategies = crdt.operations[event.operation].arguments
         given = zip(pools[event.operation], strategies, event.arguments, strict=True)
-        values = (data.draw(one) if isinstance(p, Unpooled) else old for p, one, old in given)
+        values = (
+            data.draw(strategy) if isinstance(pooled, Unpooled) else old
+            for pooled, strategy, old in given
+        )
         return replace(event, arguments=tuple(values))
 
     return replace(schedule, events=tuple(map(fresh, schedule.events)))

@@ -80,8 +80,10 @@ class _Receiver(Generic[S]):
     join: Callable[[Any, Any], Any]
 
     def check(self, plan: _Plan) -> Contrast | None:
-        found = guard(self._compare, plan)
-        return found and replace(found, then=(f"{self.name} receives {plan.words()}", *found.then))
+        mismatch = guard(self._compare, plan)
+        return mismatch and replace(
+            mismatch, then=(f"{self.name} receives {plan.words()}", *mismatch.then)
+        )
 
     def _copies(self, names: Sequence[str]) -> Iterator[object]:
         return (clone(self.deltas[name]) for name in names)
@@ -90,13 +92,17 @@ class _Receiver(Generic[S]):
         crdt, parts = self.crdt, [name for group in plan.groups for name in group]
         start = reduce(self.apply, self._copies(plan.before), crdt.copy(self.state))
         singly = reduce(self.apply, self._copies(parts), crdt.copy(start))
-        batch = reduce(self.join, (reduce(self.join, self._copies(one)) for one in plan.groups))
+        batch = reduce(self.join, (reduce(self.join, self._copies(group)) for group in plan.groups))
         batched = self.apply(start, batch)
         # Until the rest has arrived, a correct type may hold back the whole batch.
         rest = [name for name in self.deltas if name not in parts and name not in plan.before]
-        singly, batched = (reduce(self.apply, self._copies(rest), one) for one in (singly, batched))
-        found = contrast(crdt, f"{self.name} with the batch", batched, "with its parts", singly)
-        return found and replace(found, then=tuple(f"{self.name} receives {one}" for one in rest))
+        singly, batched = (
+            reduce(self.apply, self._copies(rest), state) for state in (singly, batched)
+        )
+        mismatch = contrast(crdt, f"{self.name} with the batch", batched, "with its parts", singly)
+        return mismatch and replace(
+            mismatch, then=tuple(f"{self.name} receives {name}" for name in rest)
+        )
 
 
 def _arrivals(network: MixedNetwork[S], replica: int, wanted: Sequence[int]) -> list[int]:
@@ -115,7 +121,7 @@ def _furthest_behind(network: MixedNetwork[S]) -> tuple[int, list[int]]:
     for event in remaining(network):
         if event.operation not in network.possible(event.replica):
             lacking[event.replica].append(event.operation)
-    return max(enumerate(lacking), key=lambda one: len(one[1]))
+    return max(enumerate(lacking), key=lambda numbered: len(numbered[1]))
 
 
 def _pushed(network: MixedNetwork[S]) -> Contrast | None:
@@ -124,14 +130,18 @@ def _pushed(network: MixedNetwork[S]) -> Contrast | None:
     replica, missing = _furthest_behind(network)
 
     def named(wanted: Sequence[int]) -> dict[str, object]:
-        messages = ((n, network.broadcast(n)[0]) for n in _arrivals(network, replica, wanted))
+        messages = (
+            (number, network.broadcast(number)[0]) for number in _arrivals(network, replica, wanted)
+        )
         return {f"op{number}": message for number, message in messages if message is not None}
 
     deltas, state = named(missing), network.states[replica]
     names = list(deltas)
     if len(names) <= 1 or crdt.effect is None:
         return None
-    if not callable(crdt.batch) and not all(is_state(crdt, d, state) for d in deltas.values()):
+    if not callable(crdt.batch) and not all(
+        is_state(crdt, delta, state) for delta in deltas.values()
+    ):
         return None
     orders = [missing, missing[::-1], missing[::2]]
     if crdt.duplicates:  # a batch that overlaps what has arrived
@@ -141,13 +151,13 @@ def _pushed(network: MixedNetwork[S]) -> Contrast | None:
     receiver = _Receiver(crdt, network.names[replica], state, deltas, crdt.effect, join)
     half = len(names) // 2
     nested = (_Plan(names[:-2], [names[-2:]]), _Plan([], [names[:half], names[half:]]))
-    if names[:-2] and (found := next(filter(None, map(receiver.check, nested)), None)):
-        return found
+    if names[:-2] and (mismatch := next(filter(None, map(receiver.check, nested)), None)):
+        return mismatch
     for order, parts in {tuple(parts): parts for parts in map(named, orders)}.items():
         if len(order) > 1 and (
-            found := replace(receiver, deltas=deltas | parts).check(_Plan([], [order]))
+            mismatch := replace(receiver, deltas=deltas | parts).check(_Plan([], [order]))
         ):
-            return found
+            return mismatch
     return None
 
 
@@ -161,7 +171,7 @@ def _requested(network: MixedNetwork[S]) -> Contrast | None:
         f"the delta of {name}": delta.make(sender, clone(delta.summary(state)))
         for name, sender in zip(network.names, senders, strict=False)
     }
-    if not all(is_state(crdt, one, state) for one in deltas.values()):
+    if not all(is_state(crdt, delta, state) for delta in deltas.values()):
         return None
     receiver = _Receiver(crdt, network.names[-1], state, deltas, delta.apply, untracked(crdt.merge))
     return receiver.check(_Plan([], [list(deltas)]))
@@ -172,5 +182,5 @@ def batch(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     network = MixedNetwork(crdt, schedule.names)
     for event in schedule.events:
         network.step(event)
-    found = _pushed(network) if joins_messages(crdt) else None
-    return found or (_requested(network) if joins_replies(crdt) else None)
+    mismatch = _pushed(network) if joins_messages(crdt) else None
+    return mismatch or (_requested(network) if joins_replies(crdt) else None)

@@ -118,7 +118,7 @@ def coverage(crdt: Crdt[S], *, operations: bool = True) -> list[str]:
 
 def state_laws(crdt: Crdt[S]) -> list[StateLaw[S]]:
     """Return the state laws that can be checked with the functions that ``crdt`` provides."""
-    found: list[StateLaw[S]] = [
+    selected: list[StateLaw[S]] = [
         StateLaw("equality", "a state equals its own copy", laws.equality),
         StateLaw("commutative", "merge(a, b) equals merge(b, a)", laws.commutative),
         StateLaw(
@@ -138,20 +138,20 @@ def state_laws(crdt: Crdt[S]) -> list[StateLaw[S]]:
         ),
     ]
     if not crdt.merges:
-        found.clear()
+        selected.clear()
     if crdt.order is not None:
         words = "merge is an upper bound in the type's order and is consistent with it"
-        found.append(StateLaw("ordered", words, laws.ordered))
+        selected.append(StateLaw("ordered", words, laws.ordered))
     if crdt.delta is not None:
         words = "applying the deltas of a to b equals merge(b, a)"
-        found.append(StateLaw("delta is state", words, laws.delta_is_state))
+        selected.append(StateLaw("delta is state", words, laws.delta_is_state))
         words = "applying a delta twice equals applying it once"
-        found.append(StateLaw("delta idempotent", words, laws.delta_idempotent))
+        selected.append(StateLaw("delta idempotent", words, laws.delta_idempotent))
     if crdt.form is not None:
         words = "a deserialized state compares, merges and updates like the original"
-        found.append(StateLaw("round trip", words, round_trip))
-    found = [law for law in found if not (crdt.server and law.name in _PEERS)]
-    return [law for law in found if not (crdt.only_deltas and law.name in _OWN_MERGE)]
+        selected.append(StateLaw("round trip", words, round_trip))
+    selected = [law for law in selected if not (crdt.server and law.name in _PEERS)]
+    return [law for law in selected if not (crdt.only_deltas and law.name in _OWN_MERGE)]
 
 
 def run_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
@@ -174,47 +174,47 @@ def _invariant(crdt: Crdt[S]) -> list[RunLaw[S]]:
 
 def _server_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
     words = "all replicas have the same view after the final sync"
-    found = [RunLaw[S]("convergence", words, server_laws.convergence, settles=True)]
+    selected = [RunLaw[S]("convergence", words, server_laws.convergence, settles=True)]
     if crdt.delta is not None:
         words += ", if each message is a single delta"
         holds = server_laws.delta_convergence
-        found.append(RunLaw("delta convergence", words, holds, settles=True, deltas=True))
+        selected.append(RunLaw("delta convergence", words, holds, settles=True, deltas=True))
     if crdt.meaning is not None:
         words = "the server's view after the final sync matches the specified result"
-        found.append(RunLaw("meaning", words, server_laws.meaning, settles=True))
-    return found + _invariant(crdt)
+        selected.append(RunLaw("meaning", words, server_laws.meaning, settles=True))
+    return selected + _invariant(crdt)
 
 
 def _peer_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
-    found: list[RunLaw[S]] = []
+    selected: list[RunLaw[S]] = []
     if crdt.merges:
         words = "merging with an earlier state does not undo an operation"
-        found.append(RunLaw("inflation", words, runs.inflation))
+        selected.append(RunLaw("inflation", words, runs.inflation))
         words = "all replicas have the same view after a full exchange"
         law = RunLaw[S]("convergence", words, runs.convergence, settles=True)
-        found.append(replace(law, watch=runs.agreement, end=runs.settled))
+        selected.append(replace(law, watch=runs.agreement, end=runs.settled))
     if crdt.delta is not None:
         words = "exchanging deltas produces the same views as exchanging full states"
-        found.append(
+        selected.append(
             RunLaw("delta convergence", words, runs.delta_convergence, settles=True, deltas=True)
         )
     if crdt.meaning is not None:
         words = "each view matches the specified result of the operations it includes"
         law = RunLaw[S]("meaning", words, runs.meaning, settles=True)
-        found.append(replace(law, watch=runs.specification, end=runs.specified))
+        selected.append(replace(law, watch=runs.specification, end=runs.specified))
     if crdt.effect is not None:
         delivery = describe_delivery(crdt.delivery, duplicates=crdt.duplicates)
         words = f"replicas that applied the same messages have the same view ({delivery})"
         law = RunLaw[S]("operation convergence", words, runs.operation_convergence, drains=True)
-        found.append(replace(law, watch=runs.agreement, end=runs.drained))
-    found += _invariant(crdt)
+        selected.append(replace(law, watch=runs.agreement, end=runs.drained))
+    selected += _invariant(crdt)
     if not _path_need(crdt, MIXED):
         words = "the same operations give the same view, whichever paths they took"
-        found.append(RunLaw(MIXED, words, mixed_paths))
+        selected.append(RunLaw(MIXED, words, mixed_paths))
     if not _path_need(crdt, BATCH):
         words = "applying joined deltas equals applying them one by one"
-        found.append(RunLaw(BATCH, words, batch))
-    return found
+        selected.append(RunLaw(BATCH, words, batch))
+    return selected
 
 
 def describe_delivery(delivery: Delivery, *, duplicates: bool) -> str:

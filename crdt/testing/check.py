@@ -85,7 +85,9 @@ class LawBroken(AssertionError):  # noqa: N818 - public name
             texts.append("\n".join(notes))
         super().__init__("\n\n".join(texts))
         self.reports = tuple(reports)
-        self.__cause__ = next((r.contrast.error for r in reports if r.contrast.error), None)
+        self.__cause__ = next(
+            (report.contrast.error for report in reports if report.contrast.error), None
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,8 +159,8 @@ def checking(crdt: Crdt[S], laws: Sequence[Law[S]] = ()) -> Iterator[Crdt[S]]:
 
 
 def _stopped(crdt: Crdt[S], laws: Sequence[Law[S]], stopped: Stopped) -> list[Report]:
-    found = raised(stopped.error)
-    return [reported_unreplayed(crdt, law, stopped.schedule, found) for law in laws]
+    mismatch = raised(stopped.error)
+    return [reported_unreplayed(crdt, law, stopped.schedule, mismatch) for law in laws]
 
 
 def _check_effect(crdt: Crdt[S]) -> None:
@@ -173,10 +175,12 @@ def _mistakes(crdt: Crdt[S], laws: Sequence[Statement], pools: Pools | None) -> 
     """Return a report for each law that a mistake in the description makes meaningless."""
     reports: dict[str, Report] = {}
     for mistake in wiring.mistakes(crdt, pools):
-        found = Contrast("the description", mistake.text, "expected", "no mistake", mistake.error)
+        mismatch = Contrast(
+            "the description", mistake.text, "expected", "no mistake", mistake.error
+        )
         for law in laws:
             if law.name in mistake.laws and law.name not in reports:
-                made = Report(crdt.name, law.name, law.words, found, headline=mistake.text)
+                made = Report(crdt.name, law.name, law.words, mismatch, headline=mistake.text)
                 reports[law.name] = made
         if len(reports) == len(laws):
             break
@@ -236,13 +240,13 @@ def _search(
 
 def shrunk(crdt: Crdt[S], breach: Breach[S], pools: Pools) -> Report:
     """Report the shortest schedule found that violates the same law as ``breach``."""
-    law, schedule, found, fast = breach
-    if recurring(crdt, law, schedule, found) is None:
-        return replace(reported(crdt, law, schedule, found), remark=_UNSTEADY)
+    law, schedule, mismatch, fast = breach
+    if recurring(crdt, law, schedule, mismatch) is None:
+        return replace(reported(crdt, law, schedule, mismatch), remark=_UNSTEADY)
     judge = partial(replayed, fast, law)
     shortest = simplified(fast, schedule, judge, pools, drains=ends_with_drain(crdt, law))
     again = recurring(crdt, law, shortest)
-    return reported(crdt, law, shortest if again else schedule, again or found)
+    return reported(crdt, law, shortest if again else schedule, again or mismatch)
 
 
 def examine(
@@ -308,13 +312,13 @@ def _examined(
 
 def _replaying(crdt: Crdt[S], laws: Sequence[Law[S]], schedule: Schedule) -> list[Law[S]]:
     """Return the laws that read the events of ``schedule`` as they are meant."""
-    found = [law for law in laws if (law.name in PERIODS) == schedule.mixed]
-    if not found:
+    replayable = [law for law in laws if (law.name in PERIODS) == schedule.mixed]
+    if not replayable:
         raise ValueError(
             f"{crdt.name} neither mixes paths nor joins deltas, so a schedule with `mixed=True` "
             "would check nothing; remove that argument to check the other laws"
         )
-    return found
+    return replayable
 
 
 def _randomness(crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools) -> list[str]:
@@ -333,8 +337,8 @@ def _find_violations(
     """Give ``interim`` the reports from one schedule or from a search."""
     if isinstance(within, Schedule):
         for law in laws:
-            if (found := checked(crdt, law, within)) is not None:
-                interim.reports[law.name] = reported(crdt, law, within, found)
+            if (mismatch := checked(crdt, law, within)) is not None:
+                interim.reports[law.name] = reported(crdt, law, within, mismatch)
         return
     for number, breach in enumerate(_search(crdt, laws, pools, within, interim.notes.append), 1):
         try:
@@ -401,8 +405,8 @@ def _state_violations(
 
     def check_all(three: tuple[S, S, S]) -> Contrast | None:
         for law in pending:
-            if law.name not in broken and (found := judge(law, three)) is not None:
-                broken[law.name] = (three, found)
+            if law.name not in broken and (mismatch := judge(law, three)) is not None:
+                broken[law.name] = (three, mismatch)
         return None
 
     cases = st.tuples(states, states, states)
@@ -412,8 +416,8 @@ def _state_violations(
         few = min(_RESTART_AFTER, examples - start)
         search(cases, check_all, few, start=seed * examples + start)
         for law in (law for law in pending if law.name in broken):
-            three, found = search(cases, partial(judge, law), examples) or broken[law.name]
-            yield replace(reported_states(crdt, law, three, found), seed=seed)
+            three, mismatch = search(cases, partial(judge, law), examples) or broken[law.name]
+            yield replace(reported_states(crdt, law, three, mismatch), seed=seed)
         pending = [law for law in pending if law.name not in broken]
 
 
@@ -450,10 +454,10 @@ def weakest_delivery(
 
 
 def _weakest(crdt: Crdt[S], budget: Budget) -> str:
-    found = weakest_delivery(crdt, budget=budget)
-    if found is None:
+    delivery = weakest_delivery(crdt, budget=budget)
+    if delivery is None:
         return "  it diverged even in causal order, without duplicates"
-    words = describe_delivery(found[0], duplicates=found[1])
+    words = describe_delivery(delivery[0], duplicates=delivery[1])
     return f"  the weakest delivery under which it converged: {words}"
 
 

@@ -148,7 +148,9 @@ def add_tagged(held: Tagged, at: At, element: str) -> Tagged:
 
 def remove_tagged(held: Tagged, _: At, element: str) -> Tagged:
     """Remove only those adds of an element that this replica has observed."""
-    return held._replace(dead=held.dead | {tag for tag, e in held.adds.items() if e == element})
+    return held._replace(
+        dead=held.dead | {tag for tag, tagged in held.adds.items() if tagged == element}
+    )
 
 
 def or_set() -> Crdt[Tagged]:
@@ -161,7 +163,9 @@ def or_set() -> Crdt[Tagged]:
             "add": operation(add_tagged, ELEMENTS),
             "remove": operation(remove_tagged, ELEMENTS),
         },
-        view=lambda held: frozenset(e for tag, e in held.adds.items() if tag not in held.dead),
+        view=lambda held: frozenset(
+            tagged for tag, tagged in held.adds.items() if tag not in held.dead
+        ),
         equal=lambda a, b: a == b,
         meaning=meanings.add_wins,
     )

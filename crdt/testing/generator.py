@@ -105,7 +105,9 @@ class Builder(Generic[S]):
         self.width = choice((1, 2, 2, 3, None, None))
         """How many values each argument takes; None for all."""
         palettes = {id(pool): self._palette(pool) for lists in pools.values() for pool in lists}
-        self.values = {name: [palettes[id(one)] for one in lists] for name, lists in pools.items()}
+        self.values = {
+            name: [palettes[id(pool)] for pool in lists] for name, lists in pools.items()
+        }
         self.pools = pools
         self.dealt = Counter[str]() if choice((True, False, False)) else None
         """If set, each operation takes its values in turn, so that consecutive calls differ."""
@@ -121,7 +123,7 @@ class Builder(Generic[S]):
             names = random.sample(list(pools), k=len(pools))
             if choice((True, True, False)):
                 self.values = {
-                    name: [one[:1] for one in lists] for name, lists in self.values.items()
+                    name: [pool[:1] for pool in lists] for name, lists in self.values.items()
                 }
             script = [self._call(name) for name in names + [choice(names)] * choice((0, 0, 1))]
             self.scripts = [cycle(script) for _ in self.replicas]
@@ -227,7 +229,7 @@ class Builder(Generic[S]):
         choice, sample = self.random.choice, self.random.sample
         hub, *spokes = sample(self.replicas, len(self.replicas))
         writers = {"hub": [hub], "spokes": spokes, "all": [hub, *spokes]}
-        inward, outward = [(one, hub) for one in spokes], [(hub, one) for one in spokes]
+        inward, outward = [(spoke, hub) for spoke in spokes], [(hub, spoke) for spoke in spokes]
         # In a full exchange the hub sends first, because a stale state does the most harm early.
         pairs = {"none": [], "to the hub": inward, "from the hub": outward, "all": outward}
         pools = {id(pool): pool for lists in self.pools.values() for pool in lists}
@@ -238,7 +240,7 @@ class Builder(Generic[S]):
         def perform(replica: int, name: str, number: int) -> None:
             lists = [values[id(pool)] for pool in self.pools[name]]
             kept = fixed if len(lists) > 1 else 0
-            arguments = (one[number * (at >= kept) % len(one)] for at, one in enumerate(lists))
+            arguments = (pool[number * (at >= kept) % len(pool)] for at, pool in enumerate(lists))
             self._perform(replica, name, tuple(arguments))
             if self.faults and self.random.randrange(3) == 0:
                 choice(self.faults)()
@@ -247,9 +249,13 @@ class Builder(Generic[S]):
             perform(hub, plan.opening, 0)
             self._spread()
         for name, group, exchange in plan.phases:
-            each = max((len(values[id(pool)]) for pool in self.pools[name]), default=2)
+            largest_pool = max((len(values[id(pool)]) for pool in self.pools[name]), default=2)
             for replica in writers[group]:
-                numbers = {"same": [0], "different": [len(self.operations)], "each": range(each)}
+                numbers = {
+                    "same": [0],
+                    "different": [len(self.operations)],
+                    "each": range(largest_pool),
+                }
                 for number in numbers[plan.values]:
                     perform(replica, name, number)
             for source, target in pairs[exchange]:
@@ -305,7 +311,9 @@ class Builder(Generic[S]):
             ticks += max(self.clocks) - self.clocks[replica]
         self.clocks[replica] += ticks
         self.events.append(Do(replica, name, arguments, ticks))
-        needs = needed(self.crdt, self.seen[replica], lambda n: self.operations[n][0] == replica)
+        needs = needed(
+            self.crdt, self.seen[replica], lambda number: self.operations[number][0] == replica
+        )
         self.seen[replica] |= {len(self.operations)}
         self.operations.append((replica, needs))
 
@@ -336,7 +344,9 @@ class Builder(Generic[S]):
         """Let ``target`` learn all that ``source`` has seen."""
         source = self._relay(source, target)
         if self.pushes:
-            while numbers := [n for n in self._deliverable(target) if n in self.seen[source]]:
+            while numbers := [
+                number for number in self._deliverable(target) if number in self.seen[source]
+            ]:
                 self._receive(target, numbers)
             return
         if self.random.random() < self.replies:  # this also gives the source a recent summary
@@ -350,9 +360,17 @@ class Builder(Generic[S]):
 
     def deliver(self) -> None:
         """Deliver a delayed message, or repeat one whose target has changed since."""
-        late = [n for n, (target, seen) in enumerate(self.messages) if seen != self.seen[target]]
+        late = [
+            number
+            for number, (target, seen) in enumerate(self.messages)
+            if seen != self.seen[target]
+        ]
         if self.random.choice((True, False)):
-            late = [n for n in late if self.messages[n][1] - self.seen[self.messages[n][0]]] or late
+            late = [
+                number
+                for number in late
+                if self.messages[number][1] - self.seen[self.messages[number][0]]
+            ] or late
         if self.messages:
             self._arrive(self.random.choice(late or range(len(self.messages))))
 
@@ -365,7 +383,9 @@ class Builder(Generic[S]):
         if len(seen) == len(self.operations):
             return []
         return [
-            n for n, (_, needs) in enumerate(self.operations) if n not in seen and needs <= seen
+            number
+            for number, (_, needs) in enumerate(self.operations)
+            if number not in seen and needs <= seen
         ]
 
     def _receive(self, replica: int, numbers: list[int]) -> None:
@@ -381,7 +401,9 @@ class Builder(Generic[S]):
 
     def duplicate(self) -> None:
         replica = self._who()
-        theirs = [n for n in sorted(self.seen[replica]) if self.operations[n][0] != replica]
+        theirs = [
+            number for number in sorted(self.seen[replica]) if self.operations[number][0] != replica
+        ]
         self._receive(replica, theirs)
 
     def save(self) -> None:

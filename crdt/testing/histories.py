@@ -48,12 +48,16 @@ def _calls(
     distinct = {id(pool): pool for lists in pools.values() for pool in lists}
     most = len(growth) + 1
     values = {key: random.sample(pool, min(len(pool), most)) for key, pool in distinct.items()}
-    later = {key: one[1:] or one for key, one in values.items()} if long else values
+    later = {key: pool[1:] or pool for key, pool in values.items()} if long else values
 
     def call(name: str, number: int) -> Do:
         lists = [later[id(pool)] if number else values[id(pool)][:1] for pool in pools[name]]
-        keys = (one[number % len(one)] for one in lists[:1])  # the first is often a key or an index
-        rest = (random.choice((one[number % len(one)], random.choice(one))) for one in lists[1:])
+        keys = (
+            pool[number % len(pool)] for pool in lists[:1]
+        )  # the first is often a key or an index
+        rest = (
+            random.choice((pool[number % len(pool)], random.choice(pool))) for pool in lists[1:]
+        )
         return Do(0, name, (*keys, *rest))
 
     def earlier() -> int:
@@ -71,12 +75,14 @@ def _churn(pools: Pools, first: list[str], random: Random) -> list[str]:
     collection needs garbage.
     """
     names = list(pools)
-    each = random.sample(names, min(len(names), 6))
-    tidy = sorted((name for name in each if name not in first), key=lambda name: not pools[name])
-    some = random.choices(names, k=random.randint(1, 5))
-    before, after = (random.choice(([], [], some[:1], tidy[:1], some[-2:])) for _ in range(2))
-    main = random.choice((tidy, tidy, tidy, each, each, some)) or each
-    return before + main + after + (random.choice((tidy + each, each)) * SPARE)[:SPARE]
+    sampled = random.sample(names, min(len(names), 6))
+    tidy = sorted((name for name in sampled if name not in first), key=lambda name: not pools[name])
+    repeated = random.choices(names, k=random.randint(1, 5))
+    before, after = (
+        random.choice(([], [], repeated[:1], tidy[:1], repeated[-2:])) for _ in range(2)
+    )
+    main = random.choice((tidy, tidy, tidy, sampled, sampled, repeated)) or sampled
+    return before + main + after + (random.choice((tidy + sampled, sampled)) * SPARE)[:SPARE]
 
 
 def histories(

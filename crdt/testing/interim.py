@@ -40,7 +40,7 @@ class Interim:
     @property
     def stopped(self) -> bool:
         """Whether the type has stopped working."""
-        return any(one.remark == STOPPED for one in (*self.reports.values(), *self.assumed))
+        return any(report.remark == STOPPED for report in (*self.reports.values(), *self.assumed))
 
     @contextmanager
     def attached(self) -> Iterator[None]:

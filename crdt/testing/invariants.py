@@ -37,6 +37,6 @@ def _doubt(result: object) -> str | None:
     values, cure = result, "wrap it in all()"
     if isinstance(result, Mapping):
         values, cure = result.values(), "wrap its values in all()"
-    if isinstance(values, Collection) and any(one is False for one in values):
+    if isinstance(values, Collection) and any(outcome is False for outcome in values):
         return f"a {type(result).__name__} that holds False, which counts as true; {cure}"
     return None

@@ -129,20 +129,24 @@ def guard(law: Callable[..., Contrast | None], *case: object) -> Contrast | None
         return raised(error)
 
 
-def contrast(crdt: Crdt[S], left: str, found: S, right: str, wanted: S) -> Contrast | None:
+def contrast(crdt: Crdt[S], left: str, actual: S, right: str, wanted: S) -> Contrast | None:
     """Describe how two states differ, or return None if they are equal."""
-    if crdt.same(found, wanted):
+    if crdt.same(actual, wanted):
         return None
-    texts = short(crdt.view(found)), short(crdt.view(wanted))
+    texts = short(crdt.view(actual)), short(crdt.view(wanted))
     if texts[0] == texts[1]:
-        texts = short(found), short(wanted)
-    return with_states(Contrast(left, texts[0], right, texts[1]), found, wanted)
+        texts = short(actual), short(wanted)
+    return with_states(Contrast(left, texts[0], right, texts[1]), actual, wanted)
 
 
-def with_states(found: Contrast, left: object, right: object) -> Contrast:
+def with_states(mismatch: Contrast, left: object, right: object) -> Contrast:
     """Add the two states to a mismatch, unless it already shows them."""
     states = differing(left, right)
-    return found if states == (found.found, found.wanted) else replace(found, states=states)
+    return (
+        mismatch
+        if states == (mismatch.found, mismatch.wanted)
+        else replace(mismatch, states=states)
+    )
 
 
 def packet(summary: object, delta: object) -> str:
@@ -173,9 +177,9 @@ def commutative(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contras
     named = list(zip("abc", states, strict=True))[: schedule.replicas if schedule.stepwise else 2]
     for (x, a), (y, b) in combinations(named, 2):
         left, right = crdt.merged(a, b), crdt.merged(b, a)
-        found = contrast(crdt, f"merge({x}, {y})", left, f"merge({y}, {x})", right)
-        if found is not None:
-            return found
+        mismatch = contrast(crdt, f"merge({x}, {y})", left, f"merge({y}, {x})", right)
+        if mismatch is not None:
+            return mismatch
     return None
 
 
@@ -209,11 +213,11 @@ def any_order(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     for order in permutations(range(3)):
         arrived = [states[at] for at in (*order, order[0], order[1])]
         names = ", ".join("abc"[at] for at in (*order, order[0], order[1]))
-        found = contrast(
+        mismatch = contrast(
             crdt, f"merged in order {names}", crdt.merged(*arrived), "in order a, b, c, a", wanted
         )
-        if found is not None:
-            return found
+        if mismatch is not None:
+            return mismatch
     return None
 
 
@@ -224,10 +228,10 @@ def later(schedule: Schedule, replica: str = "a") -> list[tuple[Do, At]]:
     return [(event, At(replica, end + number)) for number, event in enumerate(does, 1)]
 
 
-def after_operations(found: Contrast, schedule: Schedule, steps: int | None = None) -> Contrast:
+def after_operations(mismatch: Contrast, schedule: Schedule, steps: int | None = None) -> Contrast:
     """Add the first ``steps`` operations of :func:`continued` to a mismatch."""
     calls = (f"a: {call(do.operation, do.arguments)} at {at.time}" for do, at in later(schedule))
-    return replace(found, then=tuple(calls)[:steps])
+    return replace(mismatch, then=tuple(calls)[:steps])
 
 
 def continued(crdt: Crdt[S], state: S, schedule: Schedule) -> Iterator[S]:

@@ -91,7 +91,10 @@ def tracked(crdt: Crdt[S]) -> Crdt[S]:
 
     operations = crdt.operations
     if crdt.effect is None:  # otherwise an operation returns a message
-        operations = {name: replace(one, run=track(one.run)) for name, one in operations.items()}
+        operations = {
+            name: replace(operation, run=track(operation.run))
+            for name, operation in operations.items()
+        }
     return replace(
         crdt,
         new=track(crdt.new),

@@ -87,10 +87,10 @@ def _content(crdt: Crdt[S], pools: Pools, name: str) -> int | None:
         return crdt.perform(name, crdt.new(NAMES[writer]), At(NAMES[writer], 1), arguments)
 
     for position, pool in reversed(list(enumerate(pools[name]))):
-        one = [values[0] for values in pools[name]]
-        other = [*one[:position], pool[-1], *one[position + 1 :]]
+        first_arguments = [values[0] for values in pools[name]]
+        other = [*first_arguments[:position], pool[-1], *first_arguments[position + 1 :]]
         with trial(crdt, calls):
-            if len(pool) >= _MANY and not crdt.agree(performed(one), performed(other)):
+            if len(pool) >= _MANY and not crdt.agree(performed(first_arguments), performed(other)):
                 return position
     return None
 
@@ -150,8 +150,11 @@ class _Style(Generic[S]):
 
         arguments: dict[str, Iterator[tuple[object, ...]]] = {}
         for name, lists in self.pools.items():
-            each = [values(one, content=n == self.contents[name]) for n, one in enumerate(lists)]
-            arguments[name] = zip(*each, strict=False) if each else repeat(())
+            columns = [
+                values(arguments_pool, content=position == self.contents[name])
+                for position, arguments_pool in enumerate(lists)
+            ]
+            arguments[name] = zip(*columns, strict=False) if columns else repeat(())
         return ((name, next(arguments[name])) for name in random.choices(self.names, k=steps))
 
     def plan(self) -> list[Step]:
@@ -224,7 +227,9 @@ class _Style(Generic[S]):
         for number in news:
             plan.append((Receive, target, number))
             mine[number] = theirs[number]
-        if self.duplicates and (old := [n for n, origin in mine.items() if origin != target]):
+        if self.duplicates and (
+            old := [number for number, origin in mine.items() if origin != target]
+        ):
             plan.append((Receive, target, random.choice(old)))
 
 
@@ -301,8 +306,8 @@ class _Run(Generic[S]):
                 return False
         if done is None or crdt.meaning is None:
             return True
-        found, wanted = crdt.view(states[0]), crdt.meaning(done)
-        return wanted.accepts(found) if isinstance(wanted, Allowed) else bool(found == wanted)
+        actual, wanted = crdt.view(states[0]), crdt.meaning(done)
+        return wanted.accepts(actual) if isinstance(wanted, Allowed) else bool(actual == wanted)
 
 
 def _schedule(replicas: int, plan: Sequence[Step]) -> Schedule:

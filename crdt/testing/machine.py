@@ -121,11 +121,14 @@ def _permitted(crdt: Crdt[S], schedule: Schedule) -> list[Schedule]:
     With a server, messages between two clients are rerouted.
     """
     if crdt.server:
-        return [replace(schedule, events=tuple(routed(crdt, e) for e in schedule.events))]
+        return [replace(schedule, events=tuple(routed(crdt, event) for event in schedule.events))]
     if crdt.mixed or crdt.effect is None or not crdt.merges:
         return [schedule]
     return [
-        replace(schedule, events=tuple(e for e in schedule.events if not isinstance(e, other)))
+        replace(
+            schedule,
+            events=tuple(event for event in schedule.events if not isinstance(event, other)),
+        )
         for other in ((Receive,), (Sync, Send, Pull, Deliver))
     ]
 
@@ -133,7 +136,9 @@ def _permitted(crdt: Crdt[S], schedule: Schedule) -> list[Schedule]:
 def _parts(schedule: Schedule) -> Iterator[Schedule]:
     """Yield the start of ``schedule``, and pairs of its operations with equal clocks."""
     events = schedule.events
-    yield from (replace(schedule, events=events[:n]) for n in _PREFIXES if n < len(events))
+    yield from (
+        replace(schedule, events=events[:length]) for length in _PREFIXES if length < len(events)
+    )
     does = (replace(event, ticks=1) for event in events if isinstance(event, Do))
     for pair in islice(pairwise(does), _PAIRS):
         yield replace(schedule, events=pair)
@@ -172,9 +177,11 @@ class _Judge(Generic[S]):
 
     def _first(self, drawn: Schedule) -> LawBroken | None:
         for law, schedule in self._cases(drawn):
-            if law.name not in self.warned and (found := checked(self.crdt, law, schedule)):
+            if law.name not in self.warned and (mismatch := checked(self.crdt, law, schedule)):
                 if law.name not in self.failures:
-                    report = shrunk(self.crdt, Breach(law, schedule, found, self.crdt), self.pools)
+                    report = shrunk(
+                        self.crdt, Breach(law, schedule, mismatch, self.crdt), self.pools
+                    )
                     if is_assumed(self.crdt, report):
                         warn([report])
                         self.warned.add(law.name)

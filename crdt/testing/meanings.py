@@ -110,7 +110,9 @@ def last_set(done: Sequence[Did]) -> object:
 def _last_by_key(done: Sequence[Did], write: str, view: Callable[[list[Did]], object]) -> object:
     """Apply ``view`` to the latest write of each key that is present."""
     latest = map(_latest, _by_key(done, write, "remove").values())
-    views = [view([did for did in one if did.name == write]) for one in product(*latest)]
+    views = [
+        view([did for did in last_calls if did.name == write]) for last_calls in product(*latest)
+    ]
     return views[0] if len(views) == 1 else Allowed(f"one of {short(views)}", views.__contains__)
 
 
@@ -132,7 +134,9 @@ def last_put(done: Sequence[Did]) -> object:
 
 def multi_value(done: Sequence[Did]) -> frozenset[object]:
     """Specify a multi-value register: the value of each ``set(value)`` that no other observed."""
-    return frozenset(did.arguments[0] for did in _unseen([d for d in done if d.name == "set"]))
+    return frozenset(
+        did.arguments[0] for did in _unseen([call for call in done if call.name == "set"])
+    )
 
 
 def multi_value_map(done: Sequence[Did]) -> dict[object, frozenset[object]]:
@@ -183,7 +187,7 @@ def sequence(done: Sequence[Did]) -> Allowed:
     def accepts(view: Sequence[Any]) -> bool:
         places = {value: at for at, value in enumerate(view) if inserted[value] == 1}
         orders = ([places[value] for value in items if value in places] for items in lists)
-        return least <= Counter(view) <= most and all(one == sorted(one) for one in orders)
+        return least <= Counter(view) <= most and all(order == sorted(order) for order in orders)
 
     seen = " and ".join(short(lists[edits.index(did)], 40) for did in _unseen(edits))
     return Allowed(f"a merge of {seen} that keeps the order that each writer saw", accepts)

@@ -196,22 +196,24 @@ def _run(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
         network.step(event)
         if (replica := network.touched) is None:
             continue
-        found = valid(replica)
-        if found is None and network.is_exact(replica):
-            found = agrees(replica) or specified(replica)
-        if found is not None:
-            return replace(found, early=True)
+        mismatch = valid(replica)
+        if mismatch is None and network.is_exact(replica):
+            mismatch = agrees(replica) or specified(replica)
+        if mismatch is not None:
+            return replace(mismatch, early=True)
     return None
 
 
 def mixed_paths(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check a run with several paths; a failure that merges alone cause belongs to other laws."""
-    found = _run(crdt, schedule)
-    if found is None:
+    mismatch = _run(crdt, schedule)
+    if mismatch is None:
         return None
     events = (
-        (Send if one.delayed else Sync)(one.source, one.target) if isinstance(one, Pull) else one
-        for one in schedule.events
-        if not isinstance(one, Receive)
+        (Send if event.delayed else Sync)(event.source, event.target)
+        if isinstance(event, Pull)
+        else event
+        for event in schedule.events
+        if not isinstance(event, Receive)
     )
-    return None if _run(crdt, replace(schedule, events=tuple(events))) else found
+    return None if _run(crdt, replace(schedule, events=tuple(events))) else mismatch

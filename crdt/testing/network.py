@@ -130,7 +130,7 @@ class Network(Generic[S]):
         self._known: list[list[object]] = []
         if self._deltas is not None:
             summary = self._deltas.summary
-            self._known = [[clone(summary(s)) for s in self.states] for _ in names]
+            self._known = [[clone(summary(state)) for state in self.states] for _ in names]
 
     def step(self, event: Event) -> bool:  # noqa: C901, PLR0912 - one case per event
         """Apply ``event``; return False if it was not applicable or its message was lost."""
@@ -389,7 +389,9 @@ def forked(network: Network[S], changing: Iterable[int] | None = None) -> Networ
     """
     fork = copy(network)
     fields = vars(fork)
-    fields |= {name: copy(v) for name, v in fields.items() if type(v) in _CONTAINERS}
+    fields |= {
+        name: copy(content) for name, content in fields.items() if type(content) in _CONTAINERS
+    }
     fields |= {"_known": list(map(list, fields["_known"])), "_frozen": {}}
     for replica in range(len(network.states)) if changing is None else changing:
         fork.states[replica] = network.crdt.copy(network.states[replica])

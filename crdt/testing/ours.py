@@ -39,8 +39,12 @@ def lww_element_set() -> Crdt[LWWElementSet[str]]:
         new=lambda _: LWWElementSet(),
         merge=lambda a, b: a.merge(b),
         operations={
-            "add": operation(in_place(lambda s, at, e: s.add(e, stamp(at))), ELEMENTS),
-            "remove": operation(in_place(lambda s, at, e: s.remove(e, stamp(at))), ELEMENTS),
+            "add": operation(
+                in_place(lambda state, at, element: state.add(element, stamp(at))), ELEMENTS
+            ),
+            "remove": operation(
+                in_place(lambda state, at, element: state.remove(element, stamp(at))), ELEMENTS
+            ),
         },
         view=frozenset,
         equal=lambda a, b: a == b,

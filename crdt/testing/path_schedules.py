@@ -55,9 +55,9 @@ def _is_anonymous(crdt: Crdt[S], do: Do) -> bool:
     writer, second = crdt.emit(do.operation, writer, At("a", 2), do.arguments)
     if crdt.effect is None or first is None or second is None:
         return False
-    one, other = (crdt.effect(crdt.new("b"), clone(message)) for message in (first, second))
-    alike = first == second or fingerprint(one) == fingerprint(other)
-    return alike and not crdt.agree(one, writer)
+    receiver, other = (crdt.effect(crdt.new("b"), clone(message)) for message in (first, second))
+    alike = first == second or fingerprint(receiver) == fingerprint(other)
+    return alike and not crdt.agree(receiver, writer)
 
 
 def _cannot_merge_gaps(crdt: Crdt[S], pools: Pools) -> bool:

@@ -91,6 +91,6 @@ def plans(crdt: Crdt[S], pools: Pools, random: Random) -> Iterator[Plan]:
     used: set[Plan] = set()
     while True:
         candidates = (plan(2 + retries // _RETRIES) for retries in count())
-        fresh = next(one for one in candidates if one not in used)
+        fresh = next(candidate for candidate in candidates if candidate not in used)
         used.add(fresh)
         yield fresh

@@ -170,7 +170,7 @@ class _Observed(Network[S]):
         if seen() != before:
             ends = f"{self.names[message.source]} to {self.names[message.target]}: "
             made = self.log[len(self._effective) :]
-            self._effective += [ends + one.removeprefix(ends) for one in made]
+            self._effective += [ends + line.removeprefix(ends) for line in made]
         self.log[:] = self._effective
         return delivered
 

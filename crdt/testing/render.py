@@ -52,7 +52,11 @@ def _attributes(value: Any) -> dict[str, object] | None:  # noqa: ANN401 - any s
     if isinstance(value, tuple) and hasattr(value, "_fields"):
         return dict(zip(value._fields, value, strict=True))
     if is_dataclass(value) and not isinstance(value, type):
-        return {one.name: getattr(value, one.name) for one in fields(value) if one.repr}
+        return {
+            attribute.name: getattr(value, attribute.name)
+            for attribute in fields(value)
+            if attribute.repr
+        }
     own: object = type(value).__repr__
     if own is object.__repr__:
         names: Any = getattr(value, "__dict__", None) or getattr(value, "__slots__", ())
@@ -65,12 +69,15 @@ def _opened(value: Any, depth: int = 6) -> object:  # noqa: ANN401 - any state
     if not depth:
         return _Text("...") if _attributes(value) is not None else value
     if (attributes := _attributes(value)) is not None:
-        inner = (f"{name}={render(_opened(one, depth - 1))}" for name, one in attributes.items())
+        inner = (
+            f"{name}={render(_opened(attribute, depth - 1))}"
+            for name, attribute in attributes.items()
+        )
         return _Text(f"{type(value).__name__}({', '.join(inner)})")
     if isinstance(value, dict):
-        return {key: _opened(one, depth - 1) for key, one in value.items()}
+        return {key: _opened(member, depth - 1) for key, member in value.items()}
     if type(value) in {list, tuple}:
-        return type(value)(_opened(one, depth - 1) for one in value)
+        return type(value)(_opened(member, depth - 1) for member in value)
     return value
 
 

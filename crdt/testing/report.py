@@ -66,7 +66,9 @@ class Report:
     def history(self) -> tuple[str, ...]:
         """The counterexample, one line per step or state."""
         if self.recording is None:
-            return tuple(f"{n} = {s}" for n, s in zip("abc", self.states, strict=False))
+            return tuple(
+                f"{name} = {state}" for name, state in zip("abc", self.states, strict=False)
+            )
         return tuple(step.words for step in self.recording.steps[1:])
 
     def text(self) -> str:
@@ -116,17 +118,21 @@ class Report:
         return "\n".join(lines)
 
     def _contrast(self) -> list[str]:
-        found = self.contrast
-        width = max(len(found.left), len(found.right))
+        mismatch = self.contrast
+        width = max(len(mismatch.left), len(mismatch.right))
         return [
-            f"  {found.left:{width}}  {found.found}",
-            f"  {found.right:{width}}  {found.wanted}".rstrip(),
+            f"  {mismatch.left:{width}}  {mismatch.found}",
+            f"  {mismatch.right:{width}}  {mismatch.wanted}".rstrip(),
         ]
 
     def _states(self) -> list[str]:
         """Show the states behind the contrast, or else the replicas' final states."""
         if self.contrast.states:
-            return ["", "the states behind these two", *(f"  {s}" for s in self.contrast.states)]
+            return [
+                "",
+                "the states behind these two",
+                *(f"  {state}" for state in self.contrast.states),
+            ]
         run = self.recording
         if run is None or not run.states or run.states == run.steps[-1].views:
             return []
@@ -154,9 +160,11 @@ def combined(reports: Sequence[Report]) -> list[str]:
         first = group[0] if cause else min(group, key=lambda report: len(report.history))
         texts.append(first.text())
         if not cause:
-            texts += [one._brief(first) for one in group if one is not first]  # noqa: SLF001 - same module
+            texts += [report._brief(first) for report in group if report is not first]  # noqa: SLF001 - same module
         elif len(group) > 1 and (first.recording or first.states):
-            texts.append(f"  this error stopped the checks of {', '.join(r.law for r in group)}")
+            texts.append(
+                f"  this error stopped the checks of {', '.join(report.law for report in group)}"
+            )
     return texts
 
 
@@ -164,7 +172,7 @@ def _listed(packets: Sequence[str], margin: str) -> list[str]:
     """Indent ``packets``, without the middle of a long transfer."""
     if len(packets) >= FOLDED:
         packets = [*packets[:4], f"... {len(packets) - 8} more", *packets[-4:]]
-    return [margin + one for one in packets]
+    return [margin + packet for packet in packets]
 
 
 def _packets(recording: Recording) -> list[str]:
@@ -208,7 +216,10 @@ def _exchange_order(recording: Recording) -> list[str]:
 def table(rows: Sequence[Sequence[str]]) -> str:
     """Align rows of equal length in columns; the first row is the header."""
     widths = [max(len(row[at]) for row in rows) for at in range(len(rows[0]))]
-    lines = ["  ".join(f"{cell:{w}}" for cell, w in zip(row, widths, strict=True)) for row in rows]
+    lines = [
+        "  ".join(f"{cell:{width}}" for cell, width in zip(row, widths, strict=True))
+        for row in rows
+    ]
     lines.insert(1, "  ".join("─" * width for width in widths))
     return "\n".join(f"  {line}".rstrip() for line in lines)
 

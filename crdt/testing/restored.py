@@ -38,7 +38,11 @@ def _messages(network: Network[S], replica: int, operations: int) -> Iterator[Ev
         )
     if network.crdt.merges:
         yield Heal()
-        yield from (Deliver(n) for n, one in enumerate(network.messages) if one.target == replica)
+        yield from (
+            Deliver(number)
+            for number, message in enumerate(network.messages)
+            if message.target == replica
+        )
         yield from (Sync(other, replica) for other in others)
         yield from (Sync(replica, other) for other in others)
 
@@ -88,18 +92,22 @@ def _carried_on(crdt: Crdt[S], form: Form[S], schedule: Schedule) -> Contrast | 
     does = [event for event in schedule.events if isinstance(event, Do)]
     for replica in range(schedule.replicas):
         events = list(_messages(network, replica, len(does)))
-        if found := _beside(network, form, replica, events):
-            return found
+        if mismatch := _beside(network, form, replica, events):
+            return mismatch
         if callable(crdt.restarts):  # the replica may write only after its recovery code
             continue
         for updates in (does[-1:], does):  # later operations can mask the damage of the first
             events = [replace(do, replica=replica) for do in updates]
             events += _messages(network, replica, len(does) + len(updates))
             case = network, form, replica, events
-            found = _beside(*case)
+            mismatch = _beside(*case)
             # A replica that loads with a new writer ID may break ties differently.
-            if found and _is_repeatable(*case) and all(_beside(*case) == found for _ in _REPEATS):
-                return found
+            if (
+                mismatch
+                and _is_repeatable(*case)
+                and all(_beside(*case) == mismatch for _ in _REPEATS)
+            ):
+                return mismatch
     return None
 
 
@@ -126,8 +134,8 @@ def _updated(crdt: Crdt[S], form: Form[S], state: S, schedule: Schedule) -> Cont
         while comparisons and not comparisons[0](read, kept):
             if recurs(comparisons.pop(0), steps, read, kept):
                 labels = "load(dump(a)), after updates", "a, after updates"
-                found = contrast(crdt, labels[0], read, labels[1], kept)
-                return found and after_operations(found, schedule, steps)
+                mismatch = contrast(crdt, labels[0], read, labels[1], kept)
+                return mismatch and after_operations(mismatch, schedule, steps)
     return None
 
 
@@ -137,14 +145,14 @@ def round_trip(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast
     if form is None:
         return None
     a, b = states[:2]
-    found = contrast(crdt, "load(dump(a))", _reloaded(crdt, form, a), "a", a)
-    if found is None and crdt.merges:
+    mismatch = contrast(crdt, "load(dump(a))", _reloaded(crdt, form, a), "a", a)
+    if mismatch is None and crdt.merges:
         left, right = crdt.merged(b, _reloaded(crdt, form, a)), crdt.merged(b, a)
-        found = contrast(crdt, "merge(b, load(dump(a)))", left, "merge(b, a)", right)
-    found = found or _updated(crdt, form, a, schedule)
-    if found is not None or not schedule.stepwise:
-        return found
-    found = _carried_on(crdt, form, schedule)
-    if found is not None or crdt.delta is None:
-        return found
+        mismatch = contrast(crdt, "merge(b, load(dump(a)))", left, "merge(b, a)", right)
+    mismatch = mismatch or _updated(crdt, form, a, schedule)
+    if mismatch is not None or not schedule.stepwise:
+        return mismatch
+    mismatch = _carried_on(crdt, form, schedule)
+    if mismatch is not None or crdt.delta is None:
+        return mismatch
     return _carried_on(by_deltas(crdt), form, schedule)

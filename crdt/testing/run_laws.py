@@ -31,9 +31,9 @@ def inflation(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
         network.step(event)
         after = network.states[event.replica]
         both = crdt.merge(crdt.copy(after), before if crdt.order is None else crdt.copy(before))
-        found = contrast(crdt, "merge(after, before)", both, "after the operation", after)
-        if found is not None:
-            return replace(found, packets=_merged_packets(crdt, after, before))
+        mismatch = contrast(crdt, "merge(after, before)", both, "after the operation", after)
+        if mismatch is not None:
+            return replace(mismatch, packets=_merged_packets(crdt, after, before))
         if crdt.order is not None and not crdt.order(before, crdt.copy(after)):
             texts = short(crdt.view(before)), short(crdt.view(after))
             return Contrast("before the operation", texts[0], "at most after it", texts[1])
@@ -54,8 +54,8 @@ def converged(crdt: Crdt[S], network: Network[S]) -> Contrast | None:
     for name, state in zip(network.names[1:], network.states[1:], strict=True):
         if not crdt.agree(first, state):
             views = short(crdt.view(first)), short(crdt.view(state))
-            found = Contrast("the view of a", views[0], f"the view of {name}", views[1])
-            return with_states(found, first, state)
+            mismatch = Contrast("the view of a", views[0], f"the view of {name}", views[1])
+            return with_states(mismatch, first, state)
     return None
 
 
@@ -63,8 +63,8 @@ def _watched(network: Network[S], schedule: Schedule, watch: Watch) -> Contrast 
     """Run ``schedule`` and check every replica after every step."""
     for event in schedule.events:
         network.step(event)
-        if (found := _everywhere(network, watch)) is not None:
-            return found
+        if (mismatch := _everywhere(network, watch)) is not None:
+            return mismatch
     return None
 
 
@@ -84,12 +84,12 @@ def agreement(network: Network[S]) -> Watch:
             first[seen] = replica, kept
             return None
         other, wanted = first[seen]
-        found = view_of(network, replica)
-        if wanted is UNKNOWN or (found == wanted if crdt.has_view else crdt.same(state, wanted)):
+        actual = view_of(network, replica)
+        if wanted is UNKNOWN or (actual == wanted if crdt.has_view else crdt.same(state, wanted)):
             return None
         whose = "its earlier view" if other == replica else f"that of {network.names[other]}"
         left, right = f"the view of {network.names[replica]}", f"{whose} with the same operations"
-        return Contrast(left, short(found), right, short(wanted), early=True)
+        return Contrast(left, short(actual), right, short(wanted), early=True)
 
     _everywhere(network, watch)
     return watch
@@ -98,9 +98,11 @@ def agreement(network: Network[S]) -> Watch:
 def convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check that all replicas have the same view after a full exchange."""
     network = Network(crdt, schedule.names)
-    found = _watched(network, schedule, agreement(network) if schedule.stepwise else lambda _: None)
-    if found is not None:
-        return found
+    mismatch = _watched(
+        network, schedule, agreement(network) if schedule.stepwise else lambda _: None
+    )
+    if mismatch is not None:
+        return mismatch
     return settled(network, schedule)
 
 
@@ -113,9 +115,9 @@ def settled(network: Network[S], schedule: Schedule) -> Contrast | None:
 def operation_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check that replicas that have applied the same messages have the same view."""
     network = Network(crdt, schedule.names)
-    found = _watched(network, schedule, agreement(network))
-    if found is not None:
-        return found
+    mismatch = _watched(network, schedule, agreement(network))
+    if mismatch is not None:
+        return mismatch
     return drained(network, schedule)
 
 
@@ -133,12 +135,12 @@ def _complete_transfers(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
         watch = agreement(network) if crdt.meaning is None else specification(network)
         for event in schedule.events:
             network.step(event)
-            if network.touched is not None and (found := watch(network.touched)) is not None:
-                return replace(found, early=True)
+            if network.touched is not None and (mismatch := watch(network.touched)) is not None:
+                return replace(mismatch, early=True)
         return None
 
-    found = run(by_deltas(crdt))
-    return None if found is None or (not crdt.only_deltas and run(crdt)) else found
+    mismatch = run(by_deltas(crdt))
+    return None if mismatch is None or (not crdt.only_deltas and run(crdt)) else mismatch
 
 
 def delta_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
@@ -150,8 +152,8 @@ def delta_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """
     if crdt.delta is None:
         return None
-    if schedule.stepwise and (found := _complete_transfers(crdt, schedule)) is not None:
-        return found
+    if schedule.stepwise and (mismatch := _complete_transfers(crdt, schedule)) is not None:
+        return mismatch
     network = Network(crdt, schedule.names, deltas=True)
     stepwise = schedule.stepwise and not any(type(event) is Restart for event in schedule.events)
     written: dict[int, S] = {}
@@ -162,18 +164,18 @@ def delta_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     whole = crdt.merged(*network.states)
     network.settle(briefly=schedule.stepwise)
     left, final = "a when all deltas arrived", network.states[0]
-    found = converged(crdt, network) or contrast(
+    mismatch = converged(crdt, network) or contrast(
         crdt, left, final, "the merge of all states", whole
     )
     if (
-        found is not None
+        mismatch is not None
         or not written
         or crdt.agree(final, made := crdt.merged(*written.values()))
     ):
-        return found
+        return mismatch
     right = "the merge of the states after each replica's last operation"
-    found = Contrast(left, short(crdt.view(final)), right, short(crdt.view(made)))
-    return with_states(found, final, made)
+    mismatch = Contrast(left, short(crdt.view(final)), right, short(crdt.view(made)))
+    return with_states(mismatch, final, made)
 
 
 def specification(network: Network[S]) -> Watch:
@@ -184,14 +186,14 @@ def specification(network: Network[S]) -> Watch:
     def watch(replica: int) -> Contrast | None:
         if crdt.meaning is None or not network.is_causal(replica):
             return None
-        found, seen = view_of(network, replica), network.seen[replica]
+        actual, seen = view_of(network, replica), network.seen[replica]
         if seen not in expected:
             expected[seen] = crdt.meaning(network.visible(replica))
         wanted = expected[seen]
-        if wanted.accepts(found) if isinstance(wanted, Allowed) else found == wanted:
+        if wanted.accepts(actual) if isinstance(wanted, Allowed) else actual == wanted:
             return None
         name = network.names[replica]
-        return Contrast(f"the view of {name}", render(found), "the expected view", render(wanted))
+        return Contrast(f"the view of {name}", render(actual), "the expected view", render(wanted))
 
     return watch
 
@@ -199,9 +201,9 @@ def specification(network: Network[S]) -> Watch:
 def meaning(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check every view against the type's specification after every step."""
     network = Network(crdt, schedule.names)
-    found = _watched(network, schedule, specification(network))
-    if found is not None:
-        return replace(found, early=not crdt.merges)
+    mismatch = _watched(network, schedule, specification(network))
+    if mismatch is not None:
+        return replace(mismatch, early=not crdt.merges)
     return specified(network, schedule)
 
 
@@ -236,14 +238,14 @@ def invariant(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
 
     def run(network: Network[S]) -> Contrast | None:
         watch = validity(network)
-        found = _everywhere(network, watch) or _watched(network, schedule, watch)
-        if found is not None:
-            return replace(found, early=True)
+        mismatch = _everywhere(network, watch) or _watched(network, schedule, watch)
+        if mismatch is not None:
+            return replace(mismatch, early=True)
         network.settle(briefly=schedule.stepwise)
         return _everywhere(network, watch)
 
-    found = run(Network(crdt, schedule.names))
-    if found is not None or crdt.delta is None:
-        return found
-    found = guard(run, Network(crdt, schedule.names, deltas=True))
-    return found and replace(found, deltas=True)
+    mismatch = run(Network(crdt, schedule.names))
+    if mismatch is not None or crdt.delta is None:
+        return mismatch
+    mismatch = guard(run, Network(crdt, schedule.names, deltas=True))
+    return mismatch and replace(mismatch, deltas=True)

@@ -222,14 +222,14 @@ def operations(crdt: Crdt[S], replicas: int) -> SearchStrategy[Event]:
 def optional_events(crdt: Crdt[S], replicas: int) -> list[SearchStrategy[Event]]:
     """Return strategies for the events that ``crdt`` opts into."""
     who = st.integers(0, replicas - 1)
-    found: list[SearchStrategy[Event]] = []
+    strategies: list[SearchStrategy[Event]] = []
     if crdt.effect is not None:
-        found += [st.builds(Receive, who, st.integers(0, 7))] * 3
+        strategies += [st.builds(Receive, who, st.integers(0, 7))] * 3
     if crdt.restarts:
-        found += [st.builds(Save, who), st.builds(Restart, who)]
+        strategies += [st.builds(Save, who), st.builds(Restart, who)]
     if crdt.clock_steps:
-        found.append(st.builds(Rewind, who, st.sampled_from(TICKS)))
-    return found
+        strategies.append(st.builds(Rewind, who, st.sampled_from(TICKS)))
+    return strategies
 
 
 def events(crdt: Crdt[S], replicas: int) -> SearchStrategy[Event | None]:
@@ -268,9 +268,9 @@ def schedules(crdt: Crdt[S], replicas: int = 3, longest: int = 12) -> SearchStra
     Most are close to the maximum length, because some bugs need a sequence of five events, which a
     long schedule is more likely to contain.
     """
-    found: list[SearchStrategy[Schedule]] = []
+    strategies: list[SearchStrategy[Schedule]] = []
     for count in range(2, replicas + 1):
         drawn = st.lists(events(crdt, count), min_size=longest, max_size=longest)
         happening = drawn.map(lambda drawn: tuple(event for event in drawn if event is not None))
-        found.append(st.builds(Schedule, st.just(count), happening))
-    return st.one_of(found)
+        strategies.append(st.builds(Schedule, st.just(count), happening))
+    return st.one_of(strategies)

@@ -95,9 +95,9 @@ def checked(crdt: Crdt[S], law: Law[S], schedule: Schedule) -> Contrast | None:
     Raises :class:`~crdt.testing.failures.Stopped` if the type no longer runs after an exception.
     """
     with scope(crdt):
-        found = guard(evaluate, crdt, law, schedule)
-    check_running(crdt, schedule, found.error if found else None)
-    return found
+        mismatch = guard(evaluate, crdt, law, schedule)
+    check_running(crdt, schedule, mismatch.error if mismatch else None)
+    return mismatch
 
 
 def replayed(
@@ -107,8 +107,8 @@ def replayed(
 
     Returns ``expired`` if an argument works only inside its example, as ``data()`` does.
     """
-    found = checked(crdt, law, schedule)
-    return expired if found and isinstance(found.error, Frozen | InvalidState) else found
+    mismatch = checked(crdt, law, schedule)
+    return expired if mismatch and isinstance(mismatch.error, Frozen | InvalidState) else mismatch
 
 
 def recurring(
@@ -149,34 +149,38 @@ class _Pass(Generic[S]):
             self._keep(self.blamed, None if self.found else failed)
         return list(self.found.values())
 
-    def _keep(self, law: Law[S], found: Contrast | None) -> None:
-        if found is not None and law.name not in self.found:
-            self.found[law.name] = Breach(law, _prefix(self.schedule, self.steps), found, self.crdt)
+    def _keep(self, law: Law[S], mismatch: Contrast | None) -> None:
+        if mismatch is not None and law.name not in self.found:
+            self.found[law.name] = Breach(
+                law, _prefix(self.schedule, self.steps), mismatch, self.crdt
+            )
 
     def _run(self, turns: Sequence[Law[S]], cuts: set[int]) -> None:
         crdt, schedule = self.crdt, self.schedule
         network = Watched(crdt, schedule.names)
-        watches = [(w, w.watch(network)) for w in self.laws if type(w) is RunLaw and w.watch]
+        watches = [
+            (law, law.watch(network)) for law in self.laws if type(law) is RunLaw and law.watch
+        ]
         runs = [law for law in turns if isinstance(law, RunLaw)]
         idle = not watches and len(runs) == len(turns)
         for self.steps, event in enumerate(() if idle else schedule.events, 1):
             network.step(event)
             if network.touched is not None:
                 for law, watch in watches:
-                    if (found := watch(network.touched)) is not None:
-                        self._keep(law, found)
+                    if (mismatch := watch(network.touched)) is not None:
+                        self._keep(law, mismatch)
             if self.steps in cuts:
                 self._check_states(network, turns)
-        for one in runs:
+        for law in runs:
             # Many schedules end with all replicas up to date, so half the exchanges start earlier.
-            self.steps = max(cuts) if one.settles and max(cuts) % 2 else len(schedule.events)
-            self.blamed, prefix = one, _prefix(schedule, self.steps)
+            self.steps = max(cuts) if law.settles and max(cuts) % 2 else len(schedule.events)
+            self.blamed, prefix = law, _prefix(schedule, self.steps)
             with scope(crdt):
-                if one.end is None or self.thorough or len(runs) > 1:
-                    self._keep(one, one.holds(crdt, prefix))
+                if law.end is None or self.thorough or len(runs) > 1:
+                    self._keep(law, law.holds(crdt, prefix))
                 else:  # its watch has checked each step
                     whole = self.steps == len(schedule.events)
-                    self._keep(one, one.end(network if whole else played(crdt, prefix), prefix))
+                    self._keep(law, law.end(network if whole else played(crdt, prefix), prefix))
 
     def _check_states(self, network: Watched[S], turns: Sequence[Law[S]]) -> None:
         prefix = _prefix(self.schedule, self.steps)
@@ -252,33 +256,37 @@ class _Search(Generic[S]):
     def _redrawn(self, schedule: Schedule, data: st.DataObject | None) -> Schedule:
         return schedule if data is None else redrawn(self.crdt, self.long.pools, schedule, data)
 
-    def suspects(self, one: _Round, data: st.DataObject | None) -> list[Breach[S]]:
+    def suspects(self, this_round: _Round, data: st.DataObject | None) -> list[Breach[S]]:
         """Return the apparent violations of one round; ``data`` draws its unpooled arguments."""
         redraw = partial(self._redrawn, data=data)
-        schedule = redraw(one.case.schedule)
+        schedule = redraw(this_round.case.schedule)
         try:
-            found = self._scheduled(one.number, one.case._replace(schedule=schedule))
+            suspected = self._scheduled(
+                this_round.number, this_round.case._replace(schedule=schedule)
+            )
             self.previous = schedule
-            for history in one.histories:
-                found = found or self._transferred(history._replace(calls=redraw(history.calls)))
-            for law in (law for law in self.pending if law.name in one.paths):
-                schedule = redraw(one.paths[law.name])
+            for history in this_round.histories:
+                suspected = suspected or self._transferred(
+                    history._replace(calls=redraw(history.calls))
+                )
+            for law in (law for law in self.pending if law.name in this_round.paths):
+                schedule = redraw(this_round.paths[law.name])
                 if mismatch := checked(self.fast, law, schedule):
-                    found.append(Breach(law, schedule, mismatch, self.fast))
+                    suspected.append(Breach(law, schedule, mismatch, self.fast))
                 self.previous = schedule
         except Stopped as stopped:
             if not stopped.schedule.events:  # it stopped unnoticed, after its last reply
                 stopped.schedule = self.previous
             raise
-        return found
+        return suspected
 
     def batch_suspects(
         self, law: Law[S], schedule: Schedule, data: st.DataObject | None
     ) -> list[Breach[S]]:
         """Like :meth:`suspects`, but for a postponed schedule."""
         schedule = self._redrawn(schedule, data)
-        found = checked(self.fast, law, schedule)
-        return [Breach(law, schedule, found, self.fast)] if found else []
+        mismatch = checked(self.fast, law, schedule)
+        return [Breach(law, schedule, mismatch, self.fast)] if mismatch else []
 
     def long_suspects(self, batch: int, data: st.DataObject | None) -> list[Breach[S]]:
         """Like :meth:`suspects`, but for a batch of long schedules."""
@@ -290,8 +298,12 @@ class _Search(Generic[S]):
         laws = [law for law in self.pending if law.name in {suspect.way, "meaning", "invariant"}]
         for _ in range(_RETRIES):
             results = ((law, checked(self.fast, law, suspect.schedule)) for law in laws)
-            if found := [Breach(w, suspect.schedule, one, self.fast) for w, one in results if one]:
-                return found
+            if suspected := [
+                Breach(law, suspect.schedule, mismatch, self.fast)
+                for law, mismatch in results
+                if mismatch
+            ]:
+                return suspected
         if hasty and self.crdt.merges:
             self.hasty = False
         elif suspect.error is not None and not isinstance(suspect.error, RecursionError):
@@ -302,14 +314,14 @@ class _Search(Generic[S]):
         suspect = self.transfers.suspect(self.fast, history)
         if suspect is None:
             return []
-        found = []
+        suspected = []
         for law in (law for law in self.pending if law.name in _TRANSFERRED):
             schedule = suspect.before if isinstance(law, StateLaw) else suspect.schedule
             mismatch = checked(self.fast, law, schedule)
             # A long history can nest a correct state more deeply than Python can copy.
             if mismatch and not (history.long and isinstance(mismatch.error, RecursionError)):
-                found.append(Breach(law, schedule, mismatch, self.fast))
-        return found
+                suspected.append(Breach(law, schedule, mismatch, self.fast))
+        return suspected
 
     def _scheduled(self, number: int, case: Case) -> list[Breach[S]]:
         """Run a schedule; its ``number`` decides which laws have a turn."""
@@ -329,23 +341,23 @@ class _Search(Generic[S]):
         if deltas and number >= _THOROUGH and (deltas == apply or random.random() < _DELTA_SHARE):
             apply = turns = deltas
         run = _Pass(self.fast, apply, schedule, thorough=number < _THOROUGH)
-        found = run.suspects(turns, _cuts(schedule, random, self.cuts))
+        suspected = run.suspects(turns, _cuts(schedule, random, self.cuts))
         short = not any(isinstance(event, Do) for event in schedule.events[_SHORT:])
         for law in deltas if planned and short else ():
             mismatch = checked(self.fast, law, schedule)
-            if mismatch is not None and all(one.law is not law for one in found):
-                found.append(Breach(law, schedule, mismatch, self.fast))
-        return found
+            if mismatch is not None and all(breach.law is not law for breach in suspected):
+                suspected.append(Breach(law, schedule, mismatch, self.fast))
+        return suspected
 
     def confirmed(self, suspects: list[Breach[S]]) -> Iterator[Breach[S]]:
         """Yield the suspects that are not an effect of the faster copy."""
-        for law, prefix, found, used in suspects:
-            confirmed = recurring(self.crdt, law, prefix, found)
+        for law, prefix, mismatch, used in suspects:
+            confirmed = recurring(self.crdt, law, prefix, mismatch)
             if confirmed is None and used is not self.crdt:
                 self.fast = self.crdt  # the faster copy may be unfaithful to this type
                 continue
             self.pending.remove(law)
-            yield Breach(law, prefix, confirmed or found, used)
+            yield Breach(law, prefix, confirmed or mismatch, used)
 
 
 Suspects = Callable[[T, st.DataObject | None], list[Breach[S]]]
@@ -398,21 +410,23 @@ def _after_pauses(state: _Search[S], pauses: PauseSchedules[S], most: int) -> It
     An exception often means that the time overflowed, which would hide what shorter pauses break.
     The search therefore continues with those, and yields the exception last.
     """
-    rounds = (_Round(n, case, [], {}) for n, case in enumerate(pauses.cases(), _THOROUGH))
+    rounds = (_Round(number, case, [], {}) for number, case in enumerate(pauses.cases(), _THOROUGH))
     errors: list[Breach[S]] = []
     for suspects in _searched(pauses.pools, state.suspects, rounds, most):
-        if suspects and all(one.contrast.error and paused_ticks(one.schedule) for one in suspects):
+        if suspects and all(
+            breach.contrast.error and paused_ticks(breach.schedule) for breach in suspects
+        ):
             errors = suspects
             pauses.limit = max(1, paused_ticks(suspects[0].schedule) // 4)
         else:
             yield from state.confirmed(suspects)
-    yield from state.confirmed([one for one in errors if one.law in state.pending])
+    yield from state.confirmed([breach for breach in errors if breach.law in state.pending])
 
 
-def _first(crdt: Crdt[S], law: Law[S], found: Iterator[Breach[S]]) -> Iterator[Breach[S]]:
+def _first(crdt: Crdt[S], law: Law[S], suspected: Iterator[Breach[S]]) -> Iterator[Breach[S]]:
     """Yield one violation, which is enough for a warning; ``law`` is blamed if the type stops."""
     try:
-        yield from islice(found, 1)
+        yield from islice(suspected, 1)
     except Stopped as stopped:
         yield Breach(law, stopped.schedule, raised(stopped.error), crdt)
 

@@ -54,12 +54,12 @@ def meaning(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     network = _Refusing(crdt, schedule.names)
     if not _is_accounted_for(network, schedule):
         return None
-    found = _finally_specified(network, schedule)
-    if found is not None or crdt.delta is None:
-        return found
+    mismatch = _finally_specified(network, schedule)
+    if mismatch is not None or crdt.delta is None:
+        return mismatch
     # Only a single delta can arrive twice, and a server that applies it twice still converges.
-    found = guard(_specified_with_deltas, crdt, schedule)
-    return found and replace(found, deltas=True)
+    mismatch = guard(_specified_with_deltas, crdt, schedule)
+    return mismatch and replace(mismatch, deltas=True)
 
 
 def _is_accounted_for(network: Network[S], schedule: Schedule) -> bool:

@@ -41,13 +41,17 @@ def _is_mutable(value: object) -> bool:
 
 def _reachable(state: object) -> dict[int, object]:
     """Return the containers and objects that ``state`` consists of, by their IDs."""
-    found: dict[int, object] = {}
+    reached: dict[int, object] = {}
     layer = [state]
     while layer:
-        fresh = {id(v): v for v in layer if _has_data(type(v)) and id(v) not in found}
-        found |= fresh
+        fresh = {
+            id(member): member
+            for member in layer
+            if _has_data(type(member)) and id(member) not in reached
+        }
+        reached |= fresh
         layer = gc.get_referents(*fresh.values())
-    return found
+    return reached
 
 
 def _shares_memory(result: object, arguments: list[S]) -> bool:
@@ -70,8 +74,8 @@ class _Merge(Generic[S]):
         """Compare the arguments with the states of which they are copies."""
         for name, state in self.given.items():
             label = f"{name} after {self.call}{when}"
-            if found := contrast(self.crdt, label, state, f"{name} before", self.states[name]):
-                return found
+            if mismatch := contrast(self.crdt, label, state, f"{name} before", self.states[name]):
+                return mismatch
         return None
 
     def _updates(self, name: str, state: S, schedule: Schedule) -> Iterator[tuple[S, list[str]]]:
@@ -88,28 +92,28 @@ class _Merge(Generic[S]):
     def update_result(self, schedule: Schedule) -> Contrast | None:
         """Check that operations on the result leave the arguments alone."""
         for _, calls in self._updates(self.mine, self.result, schedule):
-            if found := self.modified(" and changes to the result"):
-                return replace(found, then=tuple(calls))
+            if mismatch := self.modified(" and changes to the result"):
+                return replace(mismatch, then=tuple(calls))
         return None
 
     def update_sender(self, schedule: Schedule) -> Contrast | None:
         """Check that the sender's later operations leave the result alone."""
         before, label = self.crdt.copy(self.result), f"{self.call} after changes to {self.theirs}"
         for _, calls in self._updates(self.theirs, self.given[self.theirs], schedule):
-            if found := contrast(self.crdt, label, self.result, "before them", before):
-                return replace(found, then=tuple(calls))
+            if mismatch := contrast(self.crdt, label, self.result, "before them", before):
+                return replace(mismatch, then=tuple(calls))
         return None
 
     def merge_again(self, schedule: Schedule) -> Contrast | None:
         """Check that merging other and newer states into the result leaves the arguments alone."""
         crdt, sender = self.crdt, self.crdt.copy(self.states[self.theirs])
         self.result = crdt.merge(self.result, crdt.copy(self.states["c"]))
-        if found := self.modified(" and a merge of c into the result"):
-            return found
+        if mismatch := self.modified(" and a merge of c into the result"):
+            return mismatch
         for newer, calls in self._updates(self.theirs, sender, schedule):
             self.result = crdt.merge(self.result, crdt.copy(newer))
-            if found := self.modified(f" and merges of a changed copy of {self.theirs}"):
-                return replace(found, then=tuple(calls))
+            if mismatch := self.modified(f" and merges of a changed copy of {self.theirs}"):
+                return replace(mismatch, then=tuple(calls))
         return None
 
 
@@ -121,23 +125,23 @@ def pure(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | Non
     """
     named = dict(zip("abc", states, strict=True))
     merge = _Merge(crdt, named, "a", "b")
-    if found := merge.modified():
-        return found
+    if mismatch := merge.modified():
+        return mismatch
     shares = schedule.stepwise and _shares_memory(merge.result, list(merge.given.values()))
     for _ in continued(crdt, merge.result, schedule):  # also covers memory outside Python
         pass
-    if found := merge.modified(" and changes to the result"):
-        return after_operations(found, schedule)
+    if mismatch := merge.modified(" and changes to the result"):
+        return after_operations(mismatch, schedule)
     if not schedule.stepwise:
         return None
     reverse = _Merge(crdt, named, "b", "a")
-    if found := reverse.modified():
-        return found
+    if mismatch := reverse.modified():
+        return mismatch
     suspects = [("a", "b")] if shares else []
     if _shares_memory(reverse.result, list(reverse.given.values())):
         suspects.append(("b", "a"))
     for mine, theirs in suspects:
         for probe in (_Merge.update_result, _Merge.update_sender, _Merge.merge_again):
-            if found := probe(_Merge(crdt, named, mine, theirs), schedule):
-                return found
+            if mismatch := probe(_Merge(crdt, named, mine, theirs), schedule):
+                return mismatch
     return None

@@ -96,11 +96,11 @@ def _rerouted(schedule: Schedule) -> Iterator[Schedule]:
             for place in ({event.source: event.target}, {event.target: event.source}):
                 everyone = dict(enumerate(range(schedule.replicas))) | place
                 for end in (number, len(events)):
-                    moved = (*(remapped(one, everyone) for one in events[:end]), *events[end:])
+                    moved = (*(remapped(other, everyone) for other in events[:end]), *events[end:])
                     idle = [
                         at
-                        for at, one in enumerate(moved)
-                        if isinstance(one, Sync | Send | Pull) and one.source == one.target
+                        for at, other in enumerate(moved)
+                        if isinstance(other, Sync | Send | Pull) and other.source == other.target
                     ]
                     yield replace(schedule, events=without(moved, {number, *idle}))
 
@@ -192,7 +192,9 @@ def _thinned(schedule: Schedule, breaks: Callable[[Schedule], bool]) -> Schedule
         nonlocal schedule
         less = without(schedule.events, taken)
         if steady:  # the parts of a repetition are then alike, and only one of them is tried
-            less = tuple(replace(one, ticks=1) if isinstance(one, Do) else one for one in less)
+            less = tuple(
+                replace(event, ticks=1) if isinstance(event, Do) else event for event in less
+            )
         variant = replace(schedule, events=less)
         if (text := repr(variant)) not in tried:
             tried.add(text)

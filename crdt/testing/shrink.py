@@ -71,18 +71,30 @@ def _assigned(schedule: Schedule, values: dict[tuple[int, int], object]) -> Sche
     def changed(at: int, event: Event) -> Event:
         if not isinstance(event, Do):
             return event
-        arguments = (values.get((at, n), old) for n, old in enumerate(event.arguments))
+        arguments = (
+            values.get((at, position), old) for position, old in enumerate(event.arguments)
+        )
         return replace(event, arguments=tuple(arguments))
 
-    return replace(schedule, events=tuple(changed(*one) for one in enumerate(schedule.events)))
+    return replace(
+        schedule,
+        events=tuple(changed(*numbered_event) for numbered_event in enumerate(schedule.events)),
+    )
 
 
 def _substituted(schedule: Schedule, pools: Pools) -> Iterator[Schedule]:
     """Yield variants in which a simpler value replaces a value wherever it occurs."""
     slots = _slots(schedule, pools)
-    used = {(id(pool), id(do.arguments[n])): (pool, do.arguments[n]) for _, do, n, pool in slots}
+    used = {
+        (id(pool), id(do.arguments[position])): (pool, do.arguments[position])
+        for _, do, position, pool in slots
+    }
     for pool, old in used.values():
-        places = [(at, n) for at, do, n, one in slots if one is pool and do.arguments[n] is old]
+        places = [
+            (at, position)
+            for at, do, position, slot_pool in slots
+            if slot_pool is pool and do.arguments[position] is old
+        ]
         for new in takewhile(partial(is_not, old), pool[:FEW]):
             yield _assigned(schedule, dict.fromkeys(places, new))
 
@@ -93,7 +105,11 @@ def _with_other_arguments(schedule: Schedule, pools: Pools, random: Random) -> S
     if not slots:
         return schedule
     start, do, position, pool = random.choice(slots)
-    rest = {(at, n): e.arguments[n] for at, e, n, one in slots if one is pool and at >= start}
+    rest = {
+        (at, position): event.arguments[position]
+        for at, event, position, slot_pool in slots
+        if slot_pool is pool and at >= start
+    }
     way = random.randrange(4)
     if way == 0:
         return _assigned(schedule, dict.fromkeys(rest, do.arguments[position]))
@@ -108,7 +124,7 @@ def _with_another_event(schedule: Schedule, pools: Pools, random: Random) -> Sch
     """Swap two neighboring events, or change the replicas, time or operation of one."""
     events = list(schedule.events)
     at = random.randrange(len(events))
-    event, (one, other) = events[at], random.sample(range(schedule.replicas), 2)
+    event, (chosen, other) = events[at], random.sample(range(schedule.replicas), 2)
     way = random.randrange(4)
     if way == 0 and at:
         events[at - 1], events[at] = event, events[at - 1]
@@ -118,13 +134,13 @@ def _with_another_event(schedule: Schedule, pools: Pools, random: Random) -> Sch
             arguments = tuple(random.choice(pool[:FEW]) for pool in pools[name])
             events[at] = replace(event, operation=name, arguments=arguments)
         else:
-            events[at] = replace(event, replica=one, ticks=random.choice((event.ticks, 1, 2)))
+            events[at] = replace(event, replica=chosen, ticks=random.choice((event.ticks, 1, 2)))
     elif isinstance(event, Receive):
-        events[at] = Receive(random.choice((event.replica, one)), random.randrange(at + 1))
+        events[at] = Receive(random.choice((event.replica, chosen)), random.randrange(at + 1))
     elif isinstance(event, Sync):
-        events[at] = Sync(one, other)
+        events[at] = Sync(chosen, other)
     elif isinstance(event, Pull):
-        events[at] = replace(event, source=one, target=other)
+        events[at] = replace(event, source=chosen, target=other)
     return replace(schedule, events=tuple(events))
 
 
@@ -155,7 +171,9 @@ def _single_writers(schedule: Schedule, pools: Pools) -> Iterator[Schedule]:
     names = [event.operation for event in schedule.events if isinstance(event, Do)]
     for _ in range(_CASES if names else 0):
         chosen = random.sample(names, min(len(names), len(schedule.events) - 1))
-        calls = ((name, tuple(random.choice(p[:FEW]) for p in pools[name])) for name in chosen)
+        calls = (
+            (name, tuple(random.choice(pool[:FEW]) for pool in pools[name])) for name in chosen
+        )
         yield replace(schedule, events=tuple(Do(0, name, values) for name, values in calls))
 
 
@@ -167,8 +185,8 @@ def _searched_again(crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Po
     pushes = not crdt.merges or any(isinstance(event, Receive) for event in schedule.events)
     cases = islice(generated(crdt, pools, schedule.replicas, length - 1, 0), _CASES)
     mixed = (case.schedule for case in cases if case.pushes == pushes)
-    found = next(filter(breaks, chain(_single_writers(schedule, pools), mixed)), None)
-    return _searched_again(crdt, shorten(found, breaks), breaks, pools) if found else schedule
+    breaking = next(filter(breaks, chain(_single_writers(schedule, pools), mixed)), None)
+    return _searched_again(crdt, shorten(breaking, breaks), breaks, pools) if breaking else schedule
 
 
 def _occurrences(crdt: Crdt[S], schedule: Schedule, at: int, value: object) -> int:
@@ -239,8 +257,8 @@ def simplified(
         return judge(less) is not None
 
     def breaks_early(less: Schedule) -> bool:
-        found = judge(less)
-        return found is not None and found.early
+        mismatch = judge(less)
+        return mismatch is not None and mismatch.early
 
     schedule = shorten(schedule, breaks)
     if is_long(schedule):  # the other steps would run it thousands of times

@@ -110,7 +110,9 @@ def _listed(values: Iterable[object]) -> str:
 
 
 def _mapping(items: Mapping[object, object]) -> str:
-    return "{" + ", ".join(f"{_nested(k)}: {_nested(v)}" for k, v in items.items()) + "}"
+    return (
+        "{" + ", ".join(f"{_nested(key)}: {_nested(member)}" for key, member in items.items()) + "}"
+    )
 
 
 def _container(value: Any) -> str | None:  # noqa: ANN401 - any argument
@@ -161,9 +163,15 @@ def _constructor_call(value: object) -> str | None:
             for name, parameter in inspect.signature(kind).parameters.items()
             if parameter.kind not in {parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD}
         }
-    given = {name: one for name, one in given.items() if one is not hidden.get(name, _REQUIRED)}
+    given = {
+        name: argument
+        for name, argument in given.items()
+        if argument is not hidden.get(name, _REQUIRED)
+    }
     # Written first, because `deepcopy` would not finish with tuples that are too long to write.
-    texts = {name: (_hidden if name in hidden else _nested)(one) for name, one in given.items()}
+    texts = {
+        name: (_hidden if name in hidden else _nested)(argument) for name, argument in given.items()
+    }
     again = kind(*deepcopy(positional), **deepcopy(given))  # a constructor may change its arguments
     if fingerprint(again) != fingerprint(value) and again != value:
         return None
@@ -177,7 +185,7 @@ def _hidden_defaults(value: object) -> dict[str, object]:
     if not is_dataclass(value):
         return {}
     shown = set(re.findall(r"\b(\w+)=", repr(value)))
-    shown -= {one.name for one in fields(value) if not one.repr}
+    shown -= {attribute.name for attribute in fields(value) if not attribute.repr}
     return {
         name: parameter.default
         for name, parameter in inspect.signature(type(value)).parameters.items()

@@ -26,7 +26,7 @@ def check_schedule(crdt: Crdt[S], schedule: Schedule) -> None:
 
 
 def _problem(crdt: Crdt[S], event: Event, replicas: int) -> str | None:
-    if not isinstance(event, Split) and any(one >= replicas for one in participants(event)):
+    if not isinstance(event, Split) and any(replica >= replicas for replica in participants(event)):
         return f"names a missing replica; use 0 to {replicas - 1}, or raise `replicas`"
     if not is_possible(crdt, event):
         if isinstance(event, Restart):
@@ -40,11 +40,11 @@ def _problem(crdt: Crdt[S], event: Event, replicas: int) -> str | None:
 
 def _fits(crdt: Crdt[S], event: Do) -> bool:
     """Return whether the operation accepts the arguments, which defaults may make optional."""
-    one = crdt.operations[event.operation]
-    if len(event.arguments) == len(one.arguments):
+    operation = crdt.operations[event.operation]
+    if len(event.arguments) == len(operation.arguments):
         return True
     try:
-        signature = inspect.signature(unwrapped(one.run), follow_wrapped=False)
+        signature = inspect.signature(unwrapped(operation.run), follow_wrapped=False)
     except (TypeError, ValueError):  # many built-in functions have no signature
         return True
     try:

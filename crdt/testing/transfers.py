@@ -239,12 +239,12 @@ class _Interruptions(Generic[S]):
         contacts = {last, *random.choice(((), (last - 1,), (last // 2,), range(last)[-_RECENT:]))}
         sizes: set[int] = set()
         if long:
-            limits = [done + n for n in range(_DOUBLING // 2, total) if _is_round(n)]
+            limits = [done + count for count in range(_DOUBLING // 2, total) if _is_round(count)]
             sizes = {grown, *(limit + 1 for limit in limits)}
             sizes |= {limit for limit in limits if random.randrange(3) == 0}
             if random.randrange(3):  # the reader stays a stranger to the writer
                 stops, contacts = {total}, set()
-        for stop in sorted(n for n in stops | contacts | sizes if done < n <= total):
+        for stop in sorted(count for count in stops | contacts | sizes if done < count <= total):
             self.weight = 1 + (done + stop) / 2 / _DOUBLING
             run.write(self.writer, self.calls[done:stop])
             done, self.weight = stop, 1 + stop / _DOUBLING
@@ -288,12 +288,12 @@ class _Interruptions(Generic[S]):
         }
         lagging = {_key(earlier[0]): earlier for earlier in self.lagging}
         choices: list[int | tuple[S, int]] = [*held.values(), *lagging.values()]
-        for one in random.sample(choices, len(choices)):
-            if isinstance(one, int):
+        for choice in random.sample(choices, len(choices)):
+            if isinstance(choice, int):
                 trial = point.fork(reader)
-                trial.step(Deliver(one))
+                trial.step(Deliver(choice))
             else:
-                trial = self._rewound(point, one)
+                trial = self._rewound(point, choice)
                 trial.transfer(self.thirds[0], reader, self.burst)
             if self._is_new(trial.network.states[reader]):
                 yield trial, reader
@@ -327,31 +327,33 @@ class Transfers(Generic[S]):
 
     def __init__(self, crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int) -> None:
         self._replicas, self._partial = replicas, False
-        self._sources = {one: histories(crdt, pools, longest, seed, long=one) for one in _EARNED}
+        self._sources = {
+            is_long: histories(crdt, pools, longest, seed, long=is_long) for is_long in _EARNED
+        }
         self._credit = {False: 0.0, True: -_MOST[False]}  # short failures should come first
 
     def due(self) -> list[History]:
         """Return the histories to search after one more ordinary schedule."""
-        found = []
+        due_histories = []
         for long, earned in _EARNED.items():
             self._credit[long] += earned if long or self._partial else earned * _WHOLE
             if self._credit[long] > 0:
-                found.append(next(self._sources[long]))
-                self._credit[long] -= len(found[-1].calls.events)  # drawing the arguments
-        return found
+                due_histories.append(next(self._sources[long]))
+                self._credit[long] -= len(due_histories[-1].calls.events)  # drawing the arguments
+        return due_histories
 
     def suspect(self, crdt: Crdt[S], history: History) -> Suspect | None:
         """Return the first suspect schedule of a history, if it has one."""
         search = _Interruptions(crdt, history, self._replicas)
         with scope(crdt):
-            found: Contrast | None = guard(search.search)
+            mismatch: Contrast | None = guard(search.search)
         run = search.last
-        if found is not None and not isinstance(found.error, _SuspectError):
-            check_running(crdt, run.schedule() if run else Schedule(2), found.error)
-        if found is not None and run is not None:
+        if mismatch is not None and not isinstance(mismatch.error, _SuspectError):
+            check_running(crdt, run.schedule() if run else Schedule(2), mismatch.error)
+        if mismatch is not None and run is not None:
             search.charge(_JUDGED * len(run.events))
         self._credit[history.long] -= search.work
         self._partial |= search.partial
-        if found is None or run is None:
+        if mismatch is None or run is None:
             return None
         return Suspect(run.schedule(), run.schedule(search.start))

@@ -78,9 +78,9 @@ def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]
     yield _Function("`merge`", crdt.merge, ("mine", "theirs"))
     yield _Function("`view`", crdt.view, ("state",))
     yield _Function("`copy`", crdt.copy, ("state",))
-    for name, one in crdt.operations.items() if operations else ():
-        values = (f"value{number + 1}" for number in range(len(one.arguments)))
-        yield _Function(f"the operation {name!r}", one.run, ("state", "at", *values))
+    for name, operation in crdt.operations.items() if operations else ():
+        values = (f"value{number + 1}" for number in range(len(operation.arguments)))
+        yield _Function(f"the operation {name!r}", operation.run, ("state", "at", *values))
     optional = (
         _Function("`equal`", crdt.equal, ("a", "b")),
         _Function("`effect`", crdt.effect, ("state", "message")),
@@ -96,7 +96,7 @@ def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]
         _Function("`form.dump`", form and form.dump, ("state",), laws_of("form")),
         _Function("`form.load`", form and form.load, ("data",), laws_of("form")),
     )
-    yield from (one for one in optional if one.function)
+    yield from (candidate for candidate in optional if candidate.function)
 
 
 def culprit(crdt: Crdt[S], error: BaseException) -> str:
@@ -122,11 +122,11 @@ def check_operations(crdt: Crdt[S]) -> None:
         raise TypeError(f"{crdt.name}: `operations` must be a dict of names and operation(...)")
     if not operations:
         raise ValueError(f"{crdt.name} has no operations: define some, or use examine_states")
-    for name, one in operations.items():
+    for name, operation in operations.items():
         where = f"{crdt.name}: the operation {name!r}"
-        if not isinstance(one, Operation):
+        if not isinstance(operation, Operation):
             raise TypeError(f"{where} is a bare function; write operation(function, *strategies)")
-        arguments: tuple[object, ...] = one.arguments
+        arguments: tuple[object, ...] = operation.arguments
         for given in arguments:
             if not isinstance(given, SearchStrategy):
                 many = isinstance(given, list | tuple | range)
@@ -189,7 +189,7 @@ def check_changes(crdt: Crdt[S], pools: Pools) -> None:
         return
     fix = "check that `view` returns a value and that `new` creates independent states"
     fix += ", and that `assume`, if any, lets an operation run on a new replica"
-    runs = (one.run for one in crdt.operations.values())
+    runs = (operation.run for operation in crdt.operations.values())
     if crdt.effect is not None and any(isinstance(run, InPlace) for run in runs):
         fix += "; remove `in_place` from an operation that only returns its message"
     raise ValueError(
@@ -198,24 +198,24 @@ def check_changes(crdt: Crdt[S], pools: Pools) -> None:
     )
 
 
-def _signature_mistake(one: _Function) -> str | None:
-    function, wanted = unwrapped(one.function), ", ".join(one.parameters)
+def _signature_mistake(wired: _Function) -> str | None:
+    function, wanted = unwrapped(wired.function), ", ".join(wired.parameters)
     if not callable(function):
-        return f"{one.label} is {short(function, 32)}; pass a function of ({wanted})"
+        return f"{wired.label} is {short(function, 32)}; pass a function of ({wanted})"
     if inspect.iscoroutinefunction(function):
-        return f"{one.label}: the kit cannot run an async function; pass a synchronous wrapper"
+        return f"{wired.label}: the kit cannot run an async function; pass a synchronous wrapper"
     try:
         signature = inspect.signature(function, follow_wrapped=False)
     except (TypeError, ValueError):  # many built-in functions have no signature
         return None
     try:
-        signature.bind(*one.parameters)
+        signature.bind(*wired.parameters)
     except TypeError:
         name, takes = getattr(function, "__name__", "it"), ", ".join(signature.parameters)
         fix = f"pass `lambda {wanted}: ...`"
         if name != "<lambda>":
             fix = f"pass `lambda {wanted}: {name}({'...' if takes else ''})`"
-        return f"{one.label} is called with ({wanted}), but {name} takes ({takes}); {fix}"
+        return f"{wired.label} is called with ({wanted}), but {name} takes ({takes}); {fix}"
     return None
 
 
@@ -320,13 +320,13 @@ class _Trial(Generic[S]):
     def handles(self) -> None:
         """Detect a comparison of handles, which differ for any two replicas."""
         crdt = self.crdt
-        one, other = crdt.new("a"), crdt.new("a")
-        if not is_handle(one) or one == other:
+        state, other = crdt.new("a"), crdt.new("a")
+        if not is_handle(state) or state == other:
             return
-        if not crdt.has_view and not crdt.same(one, other):
+        if not crdt.has_view and not crdt.same(state, other):
             text = "`new` returns a different handle each time; pass a `view` that reads its data"
             raise _MistakeError(Mistake(text))
-        if crdt.equal and (crdt.merges or crdt.form) and not crdt.same(one, crdt.copy(one)):
+        if crdt.equal and (crdt.merges or crdt.form) and not crdt.same(state, crdt.copy(state)):
             text = "`equal` is false for a copy of a handle; compare the data that it refers to"
             raise _MistakeError(Mistake(text, _ALL if crdt.merges else laws_of("form")))
 
@@ -359,24 +359,26 @@ class _Trial(Generic[S]):
             text = f"`equal` is false for a copy of a {type(state).__name__}; compare its fields"
             raise _MistakeError(Mistake(text, _ALL if crdt.merges else frozenset()))
 
-    def _next(self, one: str, function: Callable[..., Any], state: S, *rest: object) -> S:
+    def _next(self, label: str, function: Callable[..., Any], state: S, *rest: object) -> S:
         """Call a function that must produce the next state."""
-        crdt, laws = self.crdt, _delta_laws(self.crdt) if one == "`delta.apply`" else _ALL
+        crdt, laws = self.crdt, _delta_laws(self.crdt) if label == "`delta.apply`" else _ALL
         before = snapshot(crdt.view(state))
-        result = self._synchronous(one, function, state, *rest)
+        result = self._synchronous(label, function, state, *rest)
         if isinstance(function, InPlace):
             same = before is not UNKNOWN and crdt.view(state) == before
             # An operation may return a lookup's result, but not a state that has more in it.
             made: Any = result
             fresh = same and type(made) is type(state) and not self._may_be_handle(state)
             if fresh and crdt.view(made) and not crdt.agree(state, made):
-                text = f"{one} returns a new state and leaves its argument alone; remove `in_place`"
+                text = (
+                    f"{label} returns a new state and leaves its argument alone; remove `in_place`"
+                )
                 raise _MistakeError(Mistake(text, laws))
             return state
         if not isinstance(state, type(result)) and not self._is_state(state, result):
             fix = "if it mutates its first argument, wrap it in `in_place`"
             raise _MistakeError(
-                Mistake(f"{one} returned {short(result, 32)}, not a state; {fix}", laws)
+                Mistake(f"{label} returned {short(result, 32)}, not a state; {fix}", laws)
             )
         return cast("S", result)
 
@@ -385,11 +387,11 @@ class _Trial(Generic[S]):
         plain = is_handle(state) or type(state) in {float, tuple, list, dict}
         return plain and self.crdt.new("a") != self.crdt.new("a")
 
-    def _synchronous(self, one: str, function: Callable[..., Any], *given: object) -> object:
+    def _synchronous(self, label: str, function: Callable[..., Any], *given: object) -> object:
         result = (function.change if isinstance(function, InPlace) else function)(*given)
         if inspect.iscoroutine(result):
             result.close()
-            text = f"{one}: the kit cannot run an async function; pass a synchronous wrapper"
+            text = f"{label}: the kit cannot run an async function; pass a synchronous wrapper"
             raise _MistakeError(Mistake(text))
         return result
 
@@ -406,18 +408,18 @@ class _Trial(Generic[S]):
 
     def _emit(self, name: str, state: S, at: At, arguments: list[object]) -> tuple[S, object]:
         crdt, run = self.crdt, self.crdt.operations[name].run
-        one = f"the operation {name!r}"
+        label = f"the operation {name!r}"
         if crdt.effect is None:
-            return self._next(one, run, state, at, *arguments), None
+            return self._next(label, run, state, at, *arguments), None
         before = snapshot(crdt.view(state))
-        message = self._synchronous(one, run, state, at, *arguments)
+        message = self._synchronous(label, run, state, at, *arguments)
         changed = before is not UNKNOWN and crdt.view(state) != before
         if changed and not isinstance(run, InPlace):
-            text = f"{one} changed the state itself, so `effect` would repeat it; use `in_place`"
+            text = f"{label} changed the state itself, so `effect` would repeat it; use `in_place`"
             raise _MistakeError(Mistake(text))
         if changed and message is None:
-            raise _MistakeError(Mistake(f"{one} returned None; return the message for `effect`"))
-        message = self._required(f"copying the message of {one}", "; return data", clone, message)
+            raise _MistakeError(Mistake(f"{label} returned None; return the message for `effect`"))
+        message = self._required(f"copying the message of {label}", "; return data", clone, message)
         if message is not None and not isinstance(run, InPlace):
             state = self._next("`effect`", crdt.effect, state, clone(message))
         return state, message
@@ -466,33 +468,35 @@ def _by_identity(value: object) -> bool:
 
 def mistakes(crdt: Crdt[S], pools: Pools | None) -> Iterator[Mistake]:
     """Yield the mistakes in a description; without ``pools``, check only its signatures."""
-    for one in _functions(crdt, operations=pools is not None):
-        if (text := _signature_mistake(one)) is not None:
-            yield Mistake(text, one.laws)
+    for wired in _functions(crdt, operations=pools is not None):
+        if (text := _signature_mistake(wired)) is not None:
+            yield Mistake(text, wired.laws)
     if pools is None:
         return
     calls = _Trial(crdt, pools)
     steps: list[Callable[[], None]] = [calls.basics, calls.start, calls.handles, calls.load]
     steps += [partial(calls.operate, name, itemgetter(at)) for name in pools for at in (0, -1)]
     for step in (*steps, calls.independent, calls.separate):
-        found: list[Mistake] = []
+        collected: list[Mistake] = []
         calls.events.clear()
         with trial(crdt, calls.events):
             try:
                 step()
             except _MistakeError as error:
-                found += error.args
-        yield from found
+                collected += error.args
+        yield from collected
 
 
 def random_operations(crdt: Crdt[S], pools: Pools) -> list[str]:
     """Return the operations that turn two copies of one state into different states."""
-    found = []
+    names = []
     for name, values in pools.items():
         call = tuple(pool[0] for pool in values)
         with trial(crdt, [Do(0, name, call)]):
             state = crdt.new("a")
-            one, other = (crdt.perform(name, crdt.copy(state), At("a", 1), call) for _ in range(2))
-            if not crdt.same(one, other):
-                found.append(name)
-    return found
+            result, other = (
+                crdt.perform(name, crdt.copy(state), At("a", 1), call) for _ in range(2)
+            )
+            if not crdt.same(result, other):
+                names.append(name)
+    return names

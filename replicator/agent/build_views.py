@@ -79,7 +79,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         clock=clock,
         failover=failover,
         ignored=ignored,
-        reporters=tuple(one for one in optional if one is not None),
+        reporters=tuple(reporter for reporter in optional if reporter is not None),
     )
     facts = partial(FactReader, config, local, failover.prober)
     usual_gaps: dict[ServiceKey, set[Use]] = {}

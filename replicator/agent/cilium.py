@@ -31,8 +31,10 @@ _Discovery = Callable[[str], Awaitable[frozenset[str]]]
 
 
 async def _has_cilium(api_resources: _Discovery) -> bool:
-    found = await api_resources(_API_VERSION)
-    return bool(found - _ALSO_WITHOUT_CILIUM or (found and await api_resources(_GKE_API_VERSION)))
+    resources = await api_resources(_API_VERSION)
+    return bool(
+        resources - _ALSO_WITHOUT_CILIUM or (resources and await api_resources(_GKE_API_VERSION))
+    )
 
 
 class CiliumCheck:

@@ -286,7 +286,9 @@ class ImportPipeline:
         unreadable = self._others.update_unreadable(origin)
         # Other elements, such as exports, can affect how every cluster's endpoints are imported.
         prefix = endpoint_prefix(origin)
-        if redefined := touched(one for one in changes if not one.element.startswith(prefix)):
+        if redefined := touched(
+            change for change in changes if not change.element.startswith(prefix)
+        ):
             self.router.touch(redefined)
         if unreadable:
             services = {*services, *unreadable}
@@ -328,7 +330,9 @@ class ImportPipeline:
     def _judge_canary(self) -> None:
         if self.shadow is not None and self.writer is not None:
             failing = self.writer.failing
-            why = next((failing[k] for k in failing if not isinstance(queued(k), Companion)), "")
+            why = next(
+                (failing[task] for task in failing if not isinstance(queued(task), Companion)), ""
+            )
             done, failed = self.writer.tally
             refused = 0 if self.companions is None else self.companions.failed_writes
             if self.shadow.judge(done, failed - refused, why):
@@ -337,7 +341,9 @@ class ImportPipeline:
     def _poll_import_crd(self) -> None:
         """Reroute all services when the optional ServiceImport CRD appears or disappears."""
         health = ClusterHealth() if self._target is None else self._target.health()
-        served = any(one.name == "serviceimports" and one.served for one in health.resources)
+        served = any(
+            resource.name == "serviceimports" and resource.served for resource in health.resources
+        )
         # Without the local ServiceExports, a plan would remove this cluster from its imports.
         served = served and not health.overdue
         if served != self.inventory.imports_served:

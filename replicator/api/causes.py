@@ -38,14 +38,18 @@ async def causes(views: AgentViews) -> Causes:
     status = views.status()
     await give_way()
     own = diagnosis_of(as_status(with_findings(status)))
-    names = sorted(own.linked - {one.about for one in own.findings if one.has(Trait.GONE)})
+    names = sorted(
+        own.linked - {finding.about for finding in own.findings if finding.has(Trait.GONE)}
+    )
     remote = await asyncio.gather(*(_ask(views, name) for name in names))
     reports = {status["agent"]["cluster"]: own, **dict(zip(names, remote, strict=True))}
     reports = dict(cross_checked(reports))
     # Unlike `doctor`, the page does not count a missing view as a fault.
-    found = examine({name: one for name, one in reports.items() if isinstance(one, Diagnosis)})
+    findings = examine(
+        {name: report for name, report in reports.items() if isinstance(report, Diagnosis)}
+    )
     reports = dict(with_unasked(reports, (row["cluster"] for row in status["clusters"])))
-    return {"items": entries_of(reports, found, time.time_ns()), **coverage_of(reports)}
+    return {"items": entries_of(reports, findings, time.time_ns()), **coverage_of(reports)}
 
 
 async def _ask(views: AgentViews, cluster: str) -> Diagnosis | ReplicatorError:

@@ -202,11 +202,11 @@ class AgentClient:
 
     def connections(self, query: Json) -> Json:
         """Return the ``/v1/connections`` document."""
-        found = self._get(f"connections?{urlencode(query)}")
-        lists = all(isinstance(found.get(key), list) for key in ("items", "uncounted"))
-        if not lists or not found.keys() >= {"node_agents", "age_seconds"}:
+        answer = self._get(f"connections?{urlencode(query)}")
+        lists = all(isinstance(answer.get(key), list) for key in ("items", "uncounted"))
+        if not lists or not answer.keys() >= {"node_agents", "age_seconds"}:
             raise self._invalid_response("no count of connections")
-        return found
+        return answer
 
     def snapshot(self) -> Json:
         """Return the ``/v1/snapshot`` document."""

@@ -76,7 +76,7 @@ def _targets(assignment: Json, *, healthy: bool) -> frozenset[Target]:
     rows = (row for locality in assignment["endpoints"] for row in locality["lb_endpoints"])
     wanted = (row for row in rows if not healthy or row["health_status"] == "HEALTHY")
     sockets = (row["endpoint"]["address"]["socket_address"] for row in wanted)
-    return frozenset((one["address"], one["port_value"]) for one in sockets)
+    return frozenset((socket["address"], socket["port_value"]) for socket in sockets)
 
 
 def _add_departures(assignment: Json, held: frozenset[Target]) -> None:
@@ -137,7 +137,7 @@ class DiscoveryServer(Site):
         services: dict[Selection, list[str]] = {}
         for name in names:
             services.setdefault(_parse_resource(name)[0], []).append(name)
-        found: dict[str, orjson.Fragment] = {}
+        assignments: dict[str, orjson.Fragment] = {}
         node = asked.get("node")
         is_envoy = isinstance(node, dict) and node.get("user_agent_name") == "envoy"
         held = self._versions.get(str(asked.get("version_info")))
@@ -147,16 +147,16 @@ class DiscoveryServer(Site):
             for name in resources:
                 async with self._rows.turn():
                     try:
-                        one = next(rendered)
+                        rendering = next(rendered)
                     except UnreachableError as error:
                         if error.code != "internal" or len(services) == 1:
                             raise
                         break  # Envoy keeps the endpoints of a resource that is left out.
                     if is_envoy:
-                        healthy[name] = _targets(one, healthy=True)
-                        _add_departures(one, held.get(name, frozenset()))
-                    found[name] = orjson.Fragment(orjson.dumps(one))
-        encoded = orjson.dumps([found[name] for name in names if name in found])
+                        healthy[name] = _targets(rendering, healthy=True)
+                        _add_departures(rendering, held.get(name, frozenset()))
+                    assignments[name] = orjson.Fragment(orjson.dumps(rendering))
+        encoded = orjson.dumps([assignments[name] for name in names if name in assignments])
         version = blake2b(encoded, digest_size=8).hexdigest()
         if healthy:
             self._versions.put(version, healthy)

@@ -84,8 +84,10 @@ class EventBuffer(Generic[T]):
             raise LaggedError(
                 f"this reader is more than {len(self._kept)} changes behind", cure=_CURE
             )
-        found = (self._kept[at] for at in range(first, min(first + _BATCH_SIZE, len(self._kept))))
-        return [(f"{self._run}-{at}", self._show(one)) for at, one in enumerate(found, seen + 1)]
+        events = (self._kept[at] for at in range(first, min(first + _BATCH_SIZE, len(self._kept))))
+        return [
+            (f"{self._run}-{at}", self._show(event)) for at, event in enumerate(events, seen + 1)
+        ]
 
     def _number(self, place: str) -> int:
         run, _, digits = place.rpartition("-")

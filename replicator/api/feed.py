@@ -87,12 +87,12 @@ class Feed(EventBuffer[Committed]):
 
     def removed(self) -> Removed:
         """Return the endpoint removals that are still in the buffer."""
-        found = Removed()
+        removals = Removed()
         for event in self._kept:
             kind, key, address = place_of(event.change.element)
             if event.change.after is None and kind == ENDPOINT and key is not None:
-                found.setdefault((key, address), {})[event.origin] = event
-        return found
+                removals.setdefault((key, address), {})[event.origin] = event
+        return removals
 
     def newest_first(self, key: ServiceKey, address: str | None) -> Iterator[PastChange]:
         """Yield the changes to a service's endpoints, or to those with one address."""

@@ -20,11 +20,11 @@ def similar_cluster(name: str, clusters: _Rows, decisions: _Rows) -> str | None:
     return next((other for other in sorted(known) if _looks_mistyped(name, other)), None)
 
 
-def _looks_mistyped(one: str, other: str) -> bool:
+def _looks_mistyped(name: str, other: str) -> bool:
     """Whether one character is added, missing, replaced or swapped. Another number is no typo."""
-    if one.translate(_WITHOUT_NUMBERS) == other.translate(_WITHOUT_NUMBERS):
+    if name.translate(_WITHOUT_NUMBERS) == other.translate(_WITHOUT_NUMBERS):
         return False
-    while one and one[:1] == other[:1]:
-        one, other = one[1:], other[1:]
-    swapped = one[1:2] + one[:1] + one[2:]
-    return other in {one[1:], swapped} or other[1:] in {one, one[1:]}
+    while name and name[:1] == other[:1]:
+        name, other = name[1:], other[1:]
+    swapped = name[1:2] + name[:1] + name[2:]
+    return other in {name[1:], swapped} or other[1:] in {name, name[1:]}

@@ -61,9 +61,9 @@ def of_query(
     return Operation(path, handler, about, answer, query.parameters)
 
 
-def _parameters(one: Operation) -> Iterable[Json]:
-    placed = [("path", AT)] if f"{{{AT.name}}}" in one.path else []
-    for place, parameter in [*placed, *(("query", each) for each in one.parameters)]:
+def _parameters(operation: Operation) -> Iterable[Json]:
+    placed = [("path", AT)] if f"{{{AT.name}}}" in operation.path else []
+    for place, parameter in [*placed, *(("query", declared) for declared in operation.parameters)]:
         yield {
             "name": parameter.name,
             "in": place,
@@ -71,7 +71,7 @@ def _parameters(one: Operation) -> Iterable[Json]:
             "required": parameter.needed,
             "schema": parameter.kind.schema,
         }
-    for name in one.headers:
+    for name in operation.headers:
         yield {"name": name, "in": "header", "schema": {"type": "string"}}
 
 
@@ -81,29 +81,29 @@ def _content(media: str, schema: Json) -> Json:
 
 def describe(operations: Iterable[Operation]) -> Json:
     """Return the OpenAPI document for ``operations``."""
-    known = {(one.method, one.path): one for one in operations}
+    known = {(operation.method, operation.path): operation for operation in operations}
     types: dict[tuple[str, str, str], Any] = {("", "", "failure"): Failure}
-    for key, one in known.items():
-        types[*key, "answer"] = one.answer
-        types |= {} if one.body is None else {(*key, "body"): one.body}
+    for key, operation in known.items():
+        types[*key, "answer"] = operation.answer
+        types |= {} if operation.body is None else {(*key, "body"): operation.body}
     wanted = [(key, "serialization", TypeAdapter(kind)) for key, kind in types.items()]
-    found, definitions = TypeAdapter.json_schemas(wanted, ref_template=_REF)  # type: ignore[arg-type]  # the mode is inferred as str
-    schemas = {key: schema for (key, _), schema in found.items()}
+    generated, definitions = TypeAdapter.json_schemas(wanted, ref_template=_REF)  # type: ignore[arg-type]  # the mode is inferred as str
+    schemas = {key: schema for (key, _), schema in generated.items()}
     failure = _content(JSON, schemas["", "", "failure"])
     paths: dict[str, Json] = {}
-    for (method, path), one in known.items():
+    for (method, path), operation in known.items():
         # An event stream is typed as a string; its payload is listed under components.
-        schema = schemas[method, path, "answer"] if one.media == JSON else {"type": "string"}
-        errors = _ERRORS | ({} if one.body is None else _BODY_ERRORS)
+        schema = schemas[method, path, "answer"] if operation.media == JSON else {"type": "string"}
+        errors = _ERRORS | ({} if operation.body is None else _BODY_ERRORS)
         described = {
-            "summary": one.about,
-            "parameters": list(_parameters(one)),
+            "summary": operation.about,
+            "parameters": list(_parameters(operation)),
             "responses": {
-                "200": {"description": one.about} | _content(one.media, schema),
+                "200": {"description": operation.about} | _content(operation.media, schema),
                 **{status: {"description": text} | failure for status, text in errors.items()},
             },
         }
-        if one.body is not None:
+        if operation.body is not None:
             body = _content(JSON, schemas[method, path, "body"])
             described["requestBody"] = {"required": True} | body
         paths.setdefault(path, {})[method.lower()] = described

@@ -164,7 +164,7 @@ AT = Parameter("cluster", LABEL, "The cluster whose agent serves the query.", ne
 
 def read(parameters: tuple[Parameter, ...], pairs: QueryString) -> Params:
     """Validate a query string, raising :class:`BadRequestError` for an invalid parameter."""
-    allowed, chosen = {one.name: one.kind for one in parameters}, dict[str, str]()
+    allowed, chosen = {parameter.name: parameter.kind for parameter in parameters}, dict[str, str]()
     for name, value in pairs:
         if name not in allowed:
             takes = f"use {', '.join(allowed)}" if allowed else "this path takes no parameters"
@@ -176,10 +176,10 @@ def read(parameters: tuple[Parameter, ...], pairs: QueryString) -> Params:
             message = f"parameter {name!r} is not {allowed[name].about}: {value[:80]!r}"
             raise BadRequestError(message, cure=f"give {allowed[name].about}")
         chosen[name] = value
-    for one in parameters:
-        if one.needed and one.name not in chosen:
-            message = f"parameter {one.name!r} is missing"
-            raise BadRequestError(message, cure=f"give {one.kind.about}")
+    for parameter in parameters:
+        if parameter.needed and parameter.name not in chosen:
+            message = f"parameter {parameter.name!r} is missing"
+            raise BadRequestError(message, cure=f"give {parameter.kind.about}")
     return chosen
 
 

@@ -50,7 +50,7 @@ class Rows:
         option = orjson.OPT_SORT_KEYS
         async with self.turn():
             part = islice(items, _BATCH_SIZE)
-            return b"".join(b",\n" + orjson.dumps(one, option=option) for one in part)
+            return b"".join(b",\n" + orjson.dumps(row, option=option) for row in part)
 
     async def send(
         self,

@@ -83,21 +83,21 @@ class EventStream:
 
     async def _stream(self, response: web.StreamResponse) -> None:
         """Send events, with heartbeats that advance the ID even if the filter matches nothing."""
-        found = self._events.after(self._last_id)
+        changes = self._events.after(self._last_id)
         await self._write(response, self._end())
         while True:
-            if event := "".join(self._format_events(found)):
+            if event := "".join(self._format_events(changes)):
                 await self._write(response, event)
             try:
                 async with asyncio.timeout_at(self._next_heartbeat):
                     await self._events.beyond(self._last_id)
             except TimeoutError:
                 await self._write(response, f": beat\n{self._end()}")
-            found = self._events.after(self._last_id)
+            changes = self._events.after(self._last_id)
 
-    def _format_events(self, found: Iterable[tuple[str, Json | None]]) -> Iterator[str]:
+    def _format_events(self, changes: Iterable[tuple[str, Json | None]]) -> Iterator[str]:
         """Format the matching events, advancing the last ID past every event."""
-        for place, change in found:
+        for place, change in changes:
             self._last_id = place
             if change is not None and self._chosen.admits(change["item"], change["origin"]):
                 yield _data(change) + self._end()

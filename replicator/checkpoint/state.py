@@ -54,8 +54,10 @@ class AgentState:
         """Return the current state."""
         table = self.decisions.table
         if table is not self._table:
-            self._rejected = [one for one in self._rejected if one.topic not in table]
-            kept = sorted((*table.values(), *self._rejected), key=lambda one: one.topic)
+            self._rejected = [
+                decision for decision in self._rejected if decision.topic not in table
+            ]
+            kept = sorted((*table.values(), *self._rejected), key=lambda decision: decision.topic)
             self._table, self._sorted = table, tuple(kept)
         return Checkpoint(
             decisions=self._sorted,
@@ -65,7 +67,9 @@ class AgentState:
             link_bands=self.router.inputs.link_bands,
             pins=self.pins(),
             annotations=self.annotations.saved(),
-            unanswered=frozenset(n for n, path in self.prober.paths.items() if path.unanswered),
+            unanswered=frozenset(
+                name for name, path in self.prober.paths.items() if path.unanswered
+            ),
             heard=self.router.inventory.staleness.acquaintance.heard,
         )
 
@@ -73,14 +77,16 @@ class AgentState:
         """Verify and apply stored decisions, and with ``health`` also the rest of the state."""
         decisions = self.decisions
         current = set(decisions.table.values())
-        if news := [one for one in checkpoint.decisions if one not in current]:
+        if news := [decision for decision in checkpoint.decisions if decision not in current]:
             with fatal("applying stored decisions"):
                 self.learn(news)
         known = {*decisions.table.values(), *decisions.replaced}
-        unused = [one for one in (*checkpoint.history, *news) if one not in known]
+        unused = [decision for decision in (*checkpoint.history, *news) if decision not in known]
         past = dict.fromkeys(filter(self._was_valid, unused))
-        decisions.recall(pack([[one.element(""), one.value] for one in past]))
-        self._rejected = [one for one in news if one not in known and one not in past]
+        decisions.recall(pack([[decision.element(""), decision.value] for decision in past]))
+        self._rejected = [
+            decision for decision in news if decision not in known and decision not in past
+        ]
         self._table = None
         if health:
             self.restore_pins(checkpoint.pins)
@@ -127,12 +133,15 @@ class AgentState:
         if not self._rejected:
             return []
         active = holding(counting(self._rejected) | self.decisions.table, self.clock.wall_ns())
-        effective = {topic for topic, one in active.items() if one.has_effect}
+        effective = {topic for topic, decision in active.items() if decision.has_effect}
 
-        def matters(one: Decision) -> bool:
+        def matters(decision: Decision) -> bool:
             # A Service's default weight or stale policy still overrides a wider one.
-            overrides = one.kind != DRAIN and (one.kind, Subject(one.subject.cluster)) in effective
-            return one.topic in active and (one.has_effect or overrides)
+            overrides = (
+                decision.kind != DRAIN
+                and (decision.kind, Subject(decision.subject.cluster)) in effective
+            )
+            return decision.topic in active and (decision.has_effect or overrides)
 
         return self.decisions.repeatable(filter(matters, self._rejected))
 
@@ -141,11 +150,11 @@ class AgentState:
         return [
             Problem(
                 "checkpoint_unverified",
-                f"the checkpointed {one.kind} decision of {one.by} about "
-                f"{'/'.join(filter(None, one.subject)) or 'all services'} is not applied, "
+                f"the checkpointed {decision.kind} decision of {decision.by} about "
+                f"{'/'.join(filter(None, decision.subject)) or 'all services'} is not applied, "
                 "because its signature or certificate failed verification",
                 "check tls.trust_bundle, tls.refused and the clock, or repeat or undo the "
                 "decision with a valid operator certificate",
             )
-            for one in self._missing()
+            for decision in self._missing()
         ]

@@ -55,13 +55,18 @@ def compare_clusters(folder: Path, contexts: Mapping[str, str]) -> Iterator[str]
     """
     ranges = dict(_recorded(folder))
     for name, context in contexts.items():
-        found = read_ranges(context)
-        if found.unread:
-            yield f"the addresses of {name} were not fully checked for overlaps: {found.unread[0]}"
-        if found != AddressRanges(unread=found.unread):
-            ranges[name] = found
+        cluster_ranges = read_ranges(context)
+        if cluster_ranges.unread:
+            yield (
+                f"the addresses of {name} were not fully checked for overlaps: "
+                f"{cluster_ranges.unread[0]}"
+            )
+        if cluster_ranges != AddressRanges(unread=cluster_ranges.unread):
+            ranges[name] = cluster_ranges
             with suppress(OSError):  # The directory may be read-only.
-                (folder / name / _RECORD).write_text(json.dumps(asdict(found)), encoding="utf-8")
+                (folder / name / _RECORD).write_text(
+                    json.dumps(asdict(cluster_ranges)), encoding="utf-8"
+                )
     modes = {name: mode_of(folder / name) or Advertise.PODS for name in ranges}
     for pair in combinations(sorted(ranges), 2):
         if not contexts.keys().isdisjoint(pair):
@@ -81,10 +86,10 @@ def _pod_conflicts(
     ranges: Mapping[str, AddressRanges],
     modes: Mapping[str, Advertise],
 ) -> Iterator[str]:
-    one, other = (ranges[name] for name in pair)
-    certain = _some(overlaps(one.pod_cidrs, other.pod_cidrs))
+    first, other = (ranges[name] for name in pair)
+    certain = _some(overlaps(first.pod_cidrs, other.pod_cidrs))
     shared = certain or _some(
-        overlaps(one.pod_cidrs + one.pod_blocks, other.pod_cidrs + other.pod_blocks)
+        overlaps(first.pod_cidrs + first.pod_blocks, other.pod_cidrs + other.pod_blocks)
     )
     files = [str(folder / name / "values.yaml") for name in pair if modes[name] is Advertise.PODS]
     if shared and files:
@@ -99,17 +104,18 @@ def _pod_conflicts(
 def _node_conflicts(
     pair: tuple[str, str], ranges: Mapping[str, AddressRanges], modes: Mapping[str, Advertise]
 ) -> Iterator[str]:
-    found: list[str] = []
+    conflicts: list[str] = []
     for exporter, importer in (pair, pair[::-1]):
         own, theirs = ranges[exporter], ranges[importer]
         published = {Advertise.NODES: own.internal, Advertise.NODES_EXTERNAL: own.external}
         used = theirs.internal + theirs.external + theirs.pod_cidrs
-        found += overlaps(published.get(modes[exporter], ()), used)
-    if found:
+        conflicts += overlaps(published.get(modes[exporter], ()), used)
+    if conflicts:
         yield (
             f"node addresses of {' and '.join(pair)} collide with the other cluster's nodes or "
-            f"pods ({_some(found)}), so clients cannot reach those node ports; renumber the nodes, "
-            f"annotate them with a unique replicator.dev/address, or change {SETTING}"
+            f"pods ({_some(conflicts)}), so clients cannot reach those node ports; "
+            "renumber the nodes, annotate them with a unique replicator.dev/address, "
+            f"or change {SETTING}"
         )
 
 

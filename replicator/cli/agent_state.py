@@ -41,7 +41,7 @@ def read_entries(side: Side, client: AgentClient, cluster: str) -> None:
             return
         first, head = (parse_head(cluster, pages[at]["head"] or {}, side.name) for at in (0, -1))
         latest = {entry.key: entry for entry in entries}.values()
-        kept = [one for one in latest if not one.removed or one.stamp.nanotime > head.floor]
+        kept = [entry for entry in latest if not entry.removed or entry.stamp.nanotime > head.floor]
         if first.epoch == head.epoch and len(kept) == head.count:
             side.heads[cluster] = head
             side.entries += kept

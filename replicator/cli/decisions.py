@@ -145,22 +145,22 @@ def _check_moves(ctx: typer.Context, result: DecisionResult, agent: str, what: W
     This runs after the decision and its writes, so that the queries cannot delay a drain.
     """
     try:
-        found = predict(agent, what, decided=True)
+        impact = predict(agent, what, decided=True)
     except ReplicatorError as error:
         result["notes"].append(f"could not check which clients move: {error.message}")
-        found = result_of(what, {})
-    unmoved, named = found["unmoved"], {one["cluster"] for one in result.get("unconfirmed", ())}
-    result |= {"unmoved": unmoved, "unchecked": found["unchecked"], "checked": found["checked"]}
+        impact = result_of(what, {})
+    unmoved, named = impact["unmoved"], {gap["cluster"] for gap in result.get("unconfirmed", ())}
+    result |= {"unmoved": unmoved, "unchecked": impact["unchecked"], "checked": impact["checked"]}
     result["notes"] += unmoved_notes(unmoved, what.cluster)
-    result["notes"] += lost_name_notes(losing_names(found), what.cluster)
+    result["notes"] += lost_name_notes(losing_names(impact), what.cluster)
     result["notes"] += blocked_now(ctx, agent)
-    for one in found["unchecked"]:
-        if one["cluster"] not in named:
-            result["notes"].append(f"could not check {one['cluster']}: {one['reason']}")
+    for gap in impact["unchecked"]:
+        if gap["cluster"] not in named:
+            result["notes"].append(f"could not check {gap['cluster']}: {gap['reason']}")
     if what.scenario == EVACUATE:
         local = {row["service"] for row in unmoved if row["clients_in"] == what.cluster}
         result["immovable"] = sorted(local)
-        if what.cluster not in found["checked"]:
+        if what.cluster not in impact["checked"]:
             return False
     return all(row["effect"] == "rounded" for row in unmoved)
 
@@ -334,7 +334,7 @@ def drain(  # noqa: PLR0913 - the options of a command
 
 def _extent(result: DecisionResult, spared: str | None) -> str:
     """Return the verb of a drain's heading, which is definite only if all clients were checked."""
-    unknown = {one["cluster"] for one in (*result["unchecked"], *result.get("unconfirmed", ()))}
+    unknown = {gap["cluster"] for gap in (*result["unchecked"], *result.get("unconfirmed", ()))}
     return "is" if result["checked"] and unknown <= {spared} else "may be only partly"
 
 
@@ -345,14 +345,14 @@ def _wait(
     deadline = time.monotonic() + seconds
     result |= wait_for(agent, result, seconds)  # type: ignore[typeddict-item]  # keys of its base
     result["late"] = [name for name in result["late"] if name not in result["confirmed"]]
-    for one in result["unconfirmed"]:
-        result["notes"].append(f"could not confirm {one['cluster']}: {one['reason']}")
+    for gap in result["unconfirmed"]:
+        result["notes"].append(f"could not confirm {gap['cluster']}: {gap['reason']}")
     clusters = [name for name in result["confirmed"] if name != spared]
     counts = drain_connections.wait_for_closing(agent, result, clusters, deadline, delayed=delayed)
     result["connections"] = counts
     result["notes"] += drain_connections.describe(counts, str(result["cluster"]))
-    unknown = any(one["cluster"] != spared for one in result["unconfirmed"])
-    unknown |= any(one["uncounted"] for one in counts.values())
+    unknown = any(gap["cluster"] != spared for gap in result["unconfirmed"])
+    unknown |= any(count["uncounted"] for count in counts.values())
     return not (drain_connections.awaited(counts, delayed=delayed) or (delayed and unknown))
 
 

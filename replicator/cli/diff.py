@@ -87,7 +87,7 @@ def _open(name: str, agent: str) -> Side:
     if is_dns_label(name) and not Path(name).is_file():
         return read_heads(name, connect(agent, name))
     with collection_paused():
-        states = [read_state(*found, signed_bytes=True) for found in read_documents(name)]
+        states = [read_state(*document, signed_bytes=True) for document in read_documents(name)]
     side = Side.of_file(name, combine(states))
     side.is_edited = any(state.is_edited for state in states)
     return side
@@ -104,8 +104,8 @@ def _read_agents(first: Side, second: Side, agent: str) -> None:
 
 
 def diff(
-    one: SideArgument,
-    other: SideArgument,
+    first_name: SideArgument,
+    second_name: SideArgument,
     agent: AgentOption = DEFAULT_ADDRESS,
     output: FormatOption = Format.TABLE,
 ) -> None:
@@ -116,7 +116,7 @@ def diff(
     has yet to receive.
     """
     began = time.time_ns()
-    first, second = _open(one, agent), _open(other, agent)
+    first, second = _open(first_name, agent), _open(second_name, agent)
     _read_agents(first, second, agent)
     comparison = Comparison(first, second, began)
     rows, limits = list(comparison.rows()), comparison.limits
@@ -126,9 +126,9 @@ def diff(
         has_file = not (first.is_agent and second.is_agent)
         show_rows([*_CHANGE, *(replace(column, wide=has_file) for column in _DELAY)], rows, output)
     elif limits:
-        say(f"{one} and {other} agree in the part that was compared.")
+        say(f"{first_name} and {second_name} agree in the part that was compared.")
     else:
-        say(f"{one} and {other} have the same state.")
+        say(f"{first_name} and {second_name} have the same state.")
     for limit in limits:
         show_note(limit)
     if any(row["verdict"] != IN_TRANSIT for row in rows):

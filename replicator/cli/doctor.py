@@ -63,65 +63,67 @@ _MAX_BESIDE_FAULTS = 3
 def _diagnose_all(agent: str) -> tuple[Reports, Coverage]:
     """Diagnose every cluster, or only the local one if its agent is too old to forward queries."""
     statuses = query_all(agent, lambda client: diagnosis_of(as_status(client.status())))
-    if statuses and not any(isinstance(one, Diagnosis) for one in statuses.values()):
+    if statuses and not any(isinstance(status, Diagnosis) for status in statuses.values()):
         with suppress(ReplicatorError, LookupError, TypeError, ValueError):  # Reported already.
             direct = diagnosis_of(as_status(connect(agent).status()))
-            if any(one.code == "agent_outdated" for one in direct.findings):
+            if any(finding.code == "agent_outdated" for finding in direct.findings):
                 local = {next(iter(statuses)): direct}
                 return local, coverage_of({**statuses, **local})
     return cross_checked(statuses), coverage_of(statuses)
 
 
-def _rows(found: Mapping[Finding, list[str]]) -> list[DoctorItem]:
+def _rows(findings: Mapping[Finding, list[str]]) -> list[DoctorItem]:
     return [
         {
             "cluster": seen[0],
             "seen_in": seen,
-            "exit_status": one.exit_status,
-            **cast("ErrorText", Problem.from_json(one.to_json()).to_json()),
+            "exit_status": finding.exit_status,
+            **cast("ErrorText", Problem.from_json(finding.to_json()).to_json()),
         }
-        for one, seen in found.items()
+        for finding, seen in findings.items()
     ]
 
 
-def _show_findings(found: Mapping[Finding, list[str]], label: str, indent: str = "") -> None:
-    for one, seen in found.items():
-        say(f"{indent}{names_of(seen)}: {'' if one.exit_status else label}{one.message}")
-        if one.cure:
-            say(f"{indent}    {one.cure}")
+def _show_findings(findings: Mapping[Finding, list[str]], label: str, indent: str = "") -> None:
+    for finding, seen in findings.items():
+        say(f"{indent}{names_of(seen)}: {'' if finding.exit_status else label}{finding.message}")
+        if finding.cure:
+            say(f"{indent}    {finding.cure}")
 
 
 def _show_in_full(
     entries: list[Entry],
-    found: Mapping[Finding, list[str]],
+    findings: Mapping[Finding, list[str]],
     notices: Mapping[Finding, list[str]],
     *,
     wide: bool,
 ) -> None:
-    items = list(found.items())
+    items = list(findings.items())
     for entry in entries:
         for line in entry.lines():
             say(line)
         if wide:
             say("    findings:")
             _show_findings(dict(items[number] for number in entry.items), "warning: ", " " * 6)
-    ordered = sorted(notices, key=lambda one: not one.has(Trait.CLIENT_IMPACT))
-    _show_findings({one: notices[one] for one in ordered}, "note: ")
+    ordered = sorted(notices, key=lambda notice: not notice.has(Trait.CLIENT_IMPACT))
+    _show_findings({notice: notices[notice] for notice in ordered}, "note: ")
 
 
 def _show_faults(entries: list[Entry], notices: Mapping[Finding, list[str]]) -> None:
     """Print the faults and failing services, and one line for a few warnings and notices."""
-    faults = [one for one in entries if one.exit_status or one.services["failing"]]
+    faults = [entry for entry in entries if entry.exit_status or entry.services["failing"]]
     for line in (line for entry in faults for line in entry.lines()):
         say(line)
-    notes = {one: f"{names_of(seen)}: note: {one.message}" for one, seen in notices.items()}
+    notes = {
+        notice: f"{names_of(seen)}: note: {notice.message}" for notice, seen in notices.items()
+    }
     helpful = [notice for notice in notes if notice.has(Trait.BESIDE_FAULTS)]
     if not any(entry.services["served"] for entry in faults):
         # The suggestions concern traffic that a fault has moved.
         helpful = [notice for notice in helpful if not notice.has(Trait.SUGGESTION)]
     others = [
         *(notes[notice] for notice in helpful),
-        *(one.headline() for one in entries if one not in faults),
+        *(entry.headline() for entry in entries if entry not in faults),
     ][:_MAX_BESIDE_FAULTS]
     for line in others:
         say(line)
@@ -180,39 +182,39 @@ def doctor(
     context, namespace = ctx.meta.get("kube_context"), ctx.meta.get("kube_namespace")
     with explaining_crashes(context, namespace) if namespace else nullcontext():
         statuses, coverage = _diagnose_all(agent)
-    found = examine(statuses)
+    findings = examine(statuses)
     policies, local = _check_policies(ctx, agent, statuses), list(statuses)[:1]
     if policies:
-        found |= dict.fromkeys(policies.findings(complete=output is Format.WIDE), local)
+        findings |= dict.fromkeys(policies.findings(complete=output is Format.WIDE), local)
     if namespace:
         setup = _check_setup(context, namespace, agent, statuses, policies)
-        found |= dict.fromkeys(setup, local)
+        findings |= dict.fromkeys(setup, local)
     notices = notices_in(statuses) | dict.fromkeys(policies.notices() if policies else (), local)
-    entries = entries_of(statuses, found, time.time_ns())
+    entries = entries_of(statuses, findings, time.time_ns())
     if output not in PEOPLE:
         document: DoctorResult = {
-            "causes": [asdict(one) for one in entries],
-            "items": _rows(found),
+            "causes": [asdict(entry) for entry in entries],
+            "items": _rows(findings),
             "notices": _rows(notices),
             **coverage,
             **policies_json(policies),
         }
         show_document(document, output)
-    elif not found and not notices:
+    elif not findings and not notices:
         say(f"Nothing is wrong in {', '.join(statuses)}.")
-    elif exit_status([*found]) and output is not Format.WIDE:
+    elif exit_status([*findings]) and output is not Format.WIDE:
         _show_faults(entries, notices)
     else:
-        _show_in_full(entries, found, notices, wide=output is Format.WIDE)
-        if not found:
+        _show_in_full(entries, findings, notices, wide=output is Format.WIDE)
+        if not findings:
             say(f"Replication is healthy in {', '.join(answered(statuses))}.")
-    if policies and output in PEOPLE and not exit_status([*found]):
+    if policies and output in PEOPLE and not exit_status([*findings]):
         _show_unchecked(policies)
     failed = sorted(statuses.keys() - answered(statuses) - set(unchecked(statuses)))
     if failed and output in PEOPLE:
         say(f"No answer from {names_of(failed)}, so problems there may be missing.")
-    if found or failed:
-        raise typer.Exit(max(exit_status([*found]), int(bool(failed))))
+    if findings or failed:
+        raise typer.Exit(max(exit_status([*findings]), int(bool(failed))))
 
 
 def register(app: typer.Typer) -> None:

@@ -73,7 +73,7 @@ def wait_for_closing(
         with ThreadPoolExecutor(_CONCURRENCY) as pool:
             counts = dict(zip(clusters, pool.map(count, clusters), strict=True))
         rows = awaited(counts, delayed=delayed)
-        may_answer = any(_may_answer(one) for one in counts.values())
+        may_answer = any(_may_answer(counted) for counted in counts.values())
         incomplete = incomplete + 1 if may_answer and not rows else 0
         retry = delayed and 0 < incomplete < _ATTEMPTS
         if not (rows or retry) or time.monotonic() >= deadline:
@@ -84,13 +84,15 @@ def wait_for_closing(
         time.sleep(_RETRY_SECONDS)
 
 
-def _may_answer(found: CountedConnections) -> bool:
-    return found["node_agents"] is not False and any(not g["services"] for g in found["uncounted"])
+def _may_answer(count: CountedConnections) -> bool:
+    return count["node_agents"] is not False and any(
+        not gap["services"] for gap in count["uncounted"]
+    )
 
 
 def awaited(counts: Mapping[str, CountedConnections], *, delayed: bool) -> list[OpenConnections]:
     """Return the rows of the connections that a drain waits for."""
-    rows = (row for one in counts.values() for row in one["items"] if row.get("awaited", True))
+    rows = (row for count in counts.values() for row in count["items"] if row.get("awaited", True))
     return [row for row in rows if delayed or not row["stay"]]
 
 
@@ -106,15 +108,15 @@ def _remaining(rows: Sequence[OpenConnections]) -> str:
 def describe(counts: Mapping[str, CountedConnections], drained: str) -> list[str]:
     """Say how many connections remain in each cluster, and where that is unknown."""
     notes, unable, empty = list[str](), dict[str, list[str]](), list[str]()
-    for name, found in counts.items():
-        if found["node_agents"] is False:
-            unable.setdefault(found["uncounted"][0]["reason"], []).append(name)
+    for name, count in counts.items():
+        if count["node_agents"] is False:
+            unable.setdefault(count["uncounted"][0]["reason"], []).append(name)
             continue
-        if found["items"]:
-            notes.append(f"clients in {name} still have {_remaining(found['items'])}")
-        elif not found["uncounted"]:
-            empty.append(f"the covered nodes of {name}" if found.get("excluded_nodes") else name)
-        notes += open_connections.gaps(found, name)
+        if count["items"]:
+            notes.append(f"clients in {name} still have {_remaining(count['items'])}")
+        elif not count["uncounted"]:
+            empty.append(f"the covered nodes of {name}" if count.get("excluded_nodes") else name)
+        notes += open_connections.gaps(count, name)
     if empty:
         notes.append(f"no connection to {drained} remains open in {', '.join(empty)}")
     return notes + [_stay(names, why) for why, names in unable.items()]

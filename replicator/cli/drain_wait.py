@@ -54,6 +54,8 @@ def _poll(agent: str, drain: TakenDecision, clusters: Collection[str], relay: st
         return cast("DrainProgress", connect(agent, name).drain_progress(query))
 
     first = ask_each((name for name in clusters if name == relay), ask)
-    if any(isinstance(one, ReplicatorError) and not is_too_old(one) for one in first.values()):
+    if any(
+        isinstance(answer, ReplicatorError) and not is_too_old(answer) for answer in first.values()
+    ):
         return first
     return first | ask_each((name for name in clusters if name != relay), ask)

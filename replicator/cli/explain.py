@@ -73,7 +73,7 @@ def parse_subject(text: str) -> tuple[str, str, str | None]:
 def _check_policies(ctx: typer.Context, agent: str, document: ExplainResult) -> PolicyReport | None:
     """Check whether the clients may reach the remote clusters of an explanation's routes."""
     here, service = str(document["cluster"]), service_name(document)
-    clusters = {row["cluster"] for one in document.get("routes", ()) for row in one["clusters"]}
+    clusters = {row["cluster"] for route in document.get("routes", ()) for row in route["clusters"]}
     routes = {(here, service, cluster) for cluster in clusters - {here}}
     report = check_policies(ctx, agent, routes) if routes else None
     if report and report.cluster != here:  # The explanation is that of --at.
@@ -179,25 +179,27 @@ def _show_routes(document: ExplainResult, *, kubernetes: bool) -> None:
         if route["clusters"]:
             show_rows(tables.ROUTE, route["clusters"], Format.TABLE)
         say("")
-    if found := document.get("connections"):
+    if connections := document.get("connections"):
         # Node agents need Kubernetes, and xDS clients follow a route without them.
         needed = kubernetes and any(route["output"] != "xds" for route in document["routes"])
-        if needed or found["node_agents"] is not False:
-            _show_connections(found, document["cluster"])
+        if needed or connections["node_agents"] is not False:
+            _show_connections(connections, document["cluster"])
     for warning in document.get("warnings", ()):
         if warning != document.get("out_of_use"):  # That one is printed first.
             say(f"Warning: {warning}")
 
 
-def _show_connections(found: CountedConnections, cluster: str) -> None:
-    if found["node_agents"] is False:
-        why = found["uncounted"][0]["reason"]
+def _show_connections(connections: CountedConnections, cluster: str) -> None:
+    if connections["node_agents"] is False:
+        why = connections["uncounted"][0]["reason"]
         say(f"Only new connections follow a route in {cluster}, and open ones stay: {why}.")
         return
-    if found["items"] or not found["uncounted"]:
-        none = "none on the covered nodes" if found.get("excluded_nodes") else "none"
-        say(f"Open connections: {open_connections.totals(found['items'], 'cluster') or none}.")
-    for gap in open_connections.gaps(found, cluster):
+    if connections["items"] or not connections["uncounted"]:
+        none = "none on the covered nodes" if connections.get("excluded_nodes") else "none"
+        say(
+            f"Open connections: {open_connections.totals(connections['items'], 'cluster') or none}."
+        )
+    for gap in open_connections.gaps(connections, cluster):
         say(f"Note: {gap}.")
 
 

@@ -73,25 +73,29 @@ def _explanations(
     others = [cluster for cluster in clusters if cluster != document["cluster"]]
     with ThreadPoolExecutor(_MAX_QUERIES) as pool:
         answers = dict(zip(others, pool.map(ask, others), strict=True))
-    return {document["cluster"]: document} | {name: one for name, one in answers.items() if one}
+    return {document["cluster"]: document} | {
+        name: answer for name, answer in answers.items() if answer
+    }
 
 
 def _silences(agent: str) -> dict[str, float]:
     """Return the seconds since each cluster's link was last heard, and 0 for the agent's own."""
     client = connect(agent)
-    found = {str(row["cluster"]): 0.0 if row["self"] else inf for row in client.items("clusters")}
+    silences = {
+        str(row["cluster"]): 0.0 if row["self"] else inf for row in client.items("clusters")
+    }
     for row in client.items("peers"):
         is_linked = row["state"] == "connected"
-        found[row["cluster"]] = (row["last_beat_age_seconds"] or 0) if is_linked else inf
-    return found
+        silences[row["cluster"]] = (row["last_beat_age_seconds"] or 0) if is_linked else inf
+    return silences
 
 
 def show_cause(document: ExplainResult) -> None:
     """Print why clients lack endpoints, and each opt-in that had no effect."""
     if row := document.get("cause"):
-        found = Trace.of(row)
-        say(f"{row['services'][0]}: {found.sentence(document['cluster'])}")
-        for line in (*found.details, found.cure):
+        trace = Trace.of(row)
+        say(f"{row['services'][0]}: {trace.sentence(document['cluster'])}")
+        for line in (*trace.details, trace.cure):
             say(f"    {line}")
         say("")
     if message := document.get("out_of_use"):

@@ -43,16 +43,18 @@ def _cause(result: ProbeResult) -> str:
 def _zone_rows(results: list[ProbeResult]) -> list[Json]:
     rows = []
     for (cluster, zone), group in groupby(results, key=itemgetter("cluster", "zone")):
-        found = list(group)
-        rtts = [one["rtt_ms"] or 0.0 for one in found if one["result"] == _ACCEPTED]
-        failures = Counter(_cause(one) for one in found if one["result"] != _ACCEPTED)
+        zone_results = list(group)
+        rtts = [result["rtt_ms"] or 0.0 for result in zone_results if result["result"] == _ACCEPTED]
+        failures = Counter(
+            _cause(result) for result in zone_results if result["result"] != _ACCEPTED
+        )
         rows.append(
             {
                 "cluster": cluster,
                 "zone": zone,
-                "connected": f"{len(rtts)}/{len(found)}",
+                "connected": f"{len(rtts)}/{len(zone_results)}",
                 "slowest": max(rtts, default=None),
-                "failures": ", ".join(f"{cause} ({n})" for cause, n in failures.items()),
+                "failures": ", ".join(f"{cause} ({count})" for cause, count in failures.items()),
             }
         )
     return rows
@@ -78,11 +80,11 @@ def show_probes(report: ProbeReport, output: Format) -> None:
     if report["results"]:
         say("TCP connections from the agent:")
         show_rows(_ZONES, _zone_rows(report["results"]), output)
-    for one in report["results"]:
-        if one["result"] != _ACCEPTED:
-            target = TcpAddress(one["address"], one["port"])
-            node = f" on node {one['node']}" if one["node"] else ""
-            say(f"Failed in {one['cluster']}: {target}{node}: {_cause(one)}.")
+    for result in report["results"]:
+        if result["result"] != _ACCEPTED:
+            target = TcpAddress(result["address"], result["port"])
+            node = f" on node {result['node']}" if result["node"] else ""
+            say(f"Failed in {result['cluster']}: {target}{node}: {_cause(result)}.")
     for line in dict.fromkeys(map(_mtu_line, report.get("mtu") or [])):
         say(line)
     for skip in report["skipped"]:
@@ -99,8 +101,8 @@ def check_probes(report: ProbeReport, subject: str, *, kubernetes: bool = True) 
         raise CheckFailedError(
             f"nothing was probed for {subject}", cure=cure, code="nothing_probed"
         )
-    if failed := [one for one in results if one["result"] != _ACCEPTED]:
-        clusters = ", ".join(sorted({one["cluster"] for one in failed}))
+    if failed := [result for result in results if result["result"] != _ACCEPTED]:
+        clusters = ", ".join(sorted({result["cluster"] for result in failed}))
         message = f"{len(failed)} of {len(results)} connections failed, in {clusters}"
         cure = "check routes, firewalls and network policies, which must also admit the agent"
         if kubernetes:
@@ -112,8 +114,8 @@ def check_probes(report: ProbeReport, subject: str, *, kubernetes: bool = True) 
         if kubernetes:
             cure += f"; {NODE_PORT_HINT}"
         raise CheckFailedError(message, cure=cure, code="probe_failed")
-    if holes := [one for one in report.get("mtu") or [] if one["result"] == "black_hole"]:
-        clusters = ", ".join(sorted({one["cluster"] for one in holes}))
-        cure = mtu_cure(min(one["passes"] or 0 for one in holes))
+    if holes := [test for test in report.get("mtu") or [] if test["result"] == "black_hole"]:
+        clusters = ", ".join(sorted({hole["cluster"] for hole in holes}))
+        cure = mtu_cure(min(hole["passes"] or 0 for hole in holes))
         message = f"the path to {clusters} has an MTU black hole, so large requests hang"
         raise CheckFailedError(message, cure=cure, code="path_mtu")

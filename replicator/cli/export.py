@@ -60,7 +60,7 @@ def export(
     items = list(client.routed(chosen))
     for warning in () if items else unknown_names(client, chosen):
         warn(warning)
-    unrouted = {f"{one['namespace']}/{one['service']}" for one in items if one.get("unrouted")}
+    unrouted = {f"{row['namespace']}/{row['service']}" for row in items if row.get("unrouted")}
     for name in sorted(unrouted):
         warn(f"warning: an internal error prevents routing {name}; see `replicator doctor`")
     for note in silent_clusters(client):

@@ -106,60 +106,60 @@ def _routing_row(change: Json) -> Json:
     return {"at": change["at"], "event": f"{label}: {change['message']}"}
 
 
-def _show_routing_extent(found: Json) -> None:
+def _show_routing_extent(answer: Json) -> None:
     """Say how far back the routes and verdicts go."""
-    if "routes" not in found:
+    if "routes" not in answer:
         say("This agent is too old to list failovers and verdicts; see its log and the Events.")
         return
-    if found["routes"]["since"] is None:
+    if answer["routes"]["since"] is None:
         say("This agent has no route for the service, so it lists no failovers or verdicts.")
         return
     for key, subject in (
         ("routes", "Failovers of this cluster's clients"),
         ("verdicts", "Verdicts"),
     ):
-        timeline = found[key]
+        timeline = answer[key]
         limit = ", when this agent began routing the service"
         if timeline["truncated"]:
             limit = "; for earlier ones, see the agent's log and the Events"
         say(f"{subject} are listed since {c.moment(timeline['since'])}{limit}.")
 
 
-def _show_timeline(found: Json, output: Format) -> None:
+def _show_timeline(answer: Json, output: Format) -> None:
     earlier = [
         _endpoint_row(item, None, item["tag"], f"unchanged, {c.state(item)}")
-        for item in found["unchanged"]
+        for item in answer["unchanged"]
     ]
-    rows = [*map(_decision_row, found["decisions"]), *map(_change_row, found["items"])]
-    if "routes" in found:
-        rows += map(_routing_row, (*found["verdicts"]["items"], *found["routes"]["items"]))
+    rows = [*map(_decision_row, answer["decisions"]), *map(_change_row, answer["items"])]
+    if "routes" in answer:
+        rows += map(_routing_row, (*answer["verdicts"]["items"], *answer["routes"]["items"]))
     if earlier or rows:
         show_rows(_TIMELINE, earlier + sorted(rows, key=lambda row: int(row["at"])), output)
-    if omitted := found["unchanged_total"] - len(earlier):
+    if omitted := answer["unchanged_total"] - len(earlier):
         say(f"Unchanged endpoints that are not shown: {omitted}.")
-    limit = "; earlier ones do not fit" if found["truncated"] else ", when this agent started"
-    say(f"Changes are listed since {c.moment(found['since'])}{limit}.")
+    limit = "; earlier ones do not fit" if answer["truncated"] else ", when this agent started"
+    say(f"Changes are listed since {c.moment(answer['since'])}{limit}.")
     say("AT is their arrival here. After a disconnection, only the net change arrives.")
-    _show_routing_extent(found)
+    _show_routing_extent(answer)
 
 
 def _show_history(client: AgentClient, subject: str | None, output: Format, *, line: bool) -> None:
     if subject is None:
-        found: Json = {"items": client.items("history")}
+        answer: Json = {"items": client.items("history")}
     else:
-        found = client.endpoint_history(*parse_subject(subject))
-        found["notes"] = silent_clusters(client)
+        answer = client.endpoint_history(*parse_subject(subject))
+        answer["notes"] = silent_clusters(client)
     if output not in PEOPLE:
-        show_document(found, output, line=line)
+        show_document(answer, output, line=line)
     elif subject is None:
-        show_rows(c.DECISIONS, found["items"], output)
+        show_rows(c.DECISIONS, answer["items"], output)
     else:
-        _show_timeline(found, output)
-    for note in found.get("notes", ()):
+        _show_timeline(answer, output)
+    for note in answer.get("notes", ()):
         show_note(note)
-    if _has_gaps(found["items" if subject is None else "decisions"]):
+    if _has_gaps(answer["items" if subject is None else "decisions"]):
         show_note(_GAPS)
-    if subject is not None and not (found["items"] or found["unchanged"]):
+    if subject is not None and not (answer["items"] or answer["unchanged"]):
         namespace, name, _ = parse_subject(subject)
         show_note(str(no_endpoint(client, subject, f"{namespace}/{name}")))
 

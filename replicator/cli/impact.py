@@ -84,16 +84,16 @@ def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[ImpactItem],
         query = what._asdict() | {"last": int(what.last), "after": after}
         page = cast("Impact", client.impact(query))
         try:
-            found: list[ImpactItem] = [
+            impacts: list[ImpactItem] = [
                 {**_corrected(row), "clients_in": cluster} for row in page["items"]
             ]
-            for row in found:
+            for row in impacts:
                 _order(row)
                 _cells(row)
                 _endpoints([row])
                 _probe_notes([row])
                 _family_notes([row])
-            rows += found
+            rows += impacts
             if page["next"] is None:
                 return rows, bool(page["automatic"])
         except (KeyError, TypeError, ValueError) as error:
@@ -218,9 +218,9 @@ def lost_name_notes(rows: list[ImpactItem], cluster: str) -> list[str]:
     return [f"{members} {effect}; remove them from their database first"]
 
 
-def losing_names(found: ImpactResult) -> list[ImpactItem]:
+def losing_names(prediction: ImpactResult) -> list[ImpactItem]:
     """Return the rows of a prediction whose members lose their DNS names."""
-    return [row for row in found["items"] if row.get("members_lose_names")]
+    return [row for row in prediction["items"] if row.get("members_lose_names")]
 
 
 def _order(row: ImpactItem) -> tuple[int, str, str]:
@@ -237,16 +237,16 @@ def report(ctx: typer.Context, agent: str, what: WhatIf, output: Format) -> None
     """Print the prediction. Exits 1 if a service would be lost, or 3 if nothing was checked."""
     client = connect(agent)
     with suggesting_services(client, what.service), recognizing_zones(client, what.cluster):
-        found = predict(agent, what)
-    policies = check_moves(ctx, agent, found["items"])
+        prediction = predict(agent, what)
+    policies = check_moves(ctx, agent, prediction["items"])
     if output in PEOPLE:
-        _print(found, output)
+        _print(prediction, output)
         show_moves(policies, complete=output is Format.WIDE)
     else:
-        show_document({**found, **policies_json(policies)}, output)
-    if found["lost"]:
+        show_document({**prediction, **policies_json(policies)}, output)
+    if prediction["lost"]:
         raise typer.Exit(1)
-    if found["unchecked"] and not found["checked"]:
+    if prediction["unchecked"] and not prediction["checked"]:
         raise typer.Exit(3)
 
 
@@ -294,9 +294,9 @@ def _print_group(rows: list[ImpactItem]) -> None:
             say((" " * len(label) if number else label) + part)
 
 
-def _print_table(found: ImpactResult) -> None:
-    table(_TITLES, [_cells(row) for row in found["items"]])
-    for note in unmoved_notes(found["unmoved"], found["cluster"]):
+def _print_table(prediction: ImpactResult) -> None:
+    table(_TITLES, [_cells(row) for row in prediction["items"]])
+    for note in unmoved_notes(prediction["unmoved"], prediction["cluster"]):
         say(note)
 
 
@@ -335,36 +335,36 @@ def _family_notes(items: list[ImpactItem]) -> list[str]:
     return list(dict.fromkeys(notes))
 
 
-def _print(found: ImpactResult, output: Format) -> None:
-    items = found["items"]
+def _print(prediction: ImpactResult, output: Format) -> None:
+    items = prediction["items"]
     counts = Counter(effect for effect, _ in {(row["effect"], service_name(row)) for row in items})
     for effect, sentence in _EFFECTS.items():
         if counts[effect]:
             say(f"{plural(counts[effect], 'service')} {sentence}.")
     if items and output is Format.WIDE:
-        _print_table(found)
+        _print_table(prediction)
     elif items:
         for rows in _groups(items):
             _print_group(rows)
-        if found["no_automatic_failover"] or found["unchecked"]:
+        if prediction["no_automatic_failover"] or prediction["unchecked"]:
             say("")
-    elif found["checked"]:
-        say(f"No traffic would move for clients in {', '.join(found['checked'])}.")
-    _print_doubts(found)
+    elif prediction["checked"]:
+        say(f"No traffic would move for clients in {', '.join(prediction['checked'])}.")
+    _print_doubts(prediction)
 
 
-def _print_doubts(found: ImpactResult) -> None:
-    cluster = found["cluster"]
-    for note in lost_name_notes(losing_names(found), cluster):
+def _print_doubts(prediction: ImpactResult) -> None:
+    cluster = prediction["cluster"]
+    for note in lost_name_notes(losing_names(prediction), cluster):
         say(f"Warning: {note}.")
-    for note in (*_probe_notes(found["items"]), *_family_notes(found["items"])):
+    for note in (*_probe_notes(prediction["items"]), *_family_notes(prediction["items"])):
         say(note)
-    if manual := ", ".join(found["no_automatic_failover"]):
+    if manual := ", ".join(prediction["no_automatic_failover"]):
         say(f"Probes from {manual} have not verified {cluster}, so failover may need a drain.")
-    for one in found["unchecked"]:
-        say(f"Could not check {one['cluster']}: {one['reason']}")
-    if found["unchecked"] and (checked := len(found["checked"])):
-        total = checked + len(found["unchecked"])
+    for gap in prediction["unchecked"]:
+        say(f"Could not check {gap['cluster']}: {gap['reason']}")
+    if prediction["unchecked"] and (checked := len(prediction["checked"])):
+        total = checked + len(prediction["unchecked"])
         say(f"This covers only {checked} of {total} clusters; the others may lose services.")
 
 

@@ -37,7 +37,7 @@ def blocked_now(ctx: typer.Context, agent: str) -> list[str]:
     report = check_policies(ctx, agent) if "kube_context" in ctx.meta else None
     if report is None:
         return []
-    failing = tuple(one for one in report.blocking if one.failing)
+    failing = tuple(policy for policy in report.blocking if policy.failing)
     return [str(finding) for finding in PolicyReport(report.cluster, failing).findings()]
 
 

@@ -214,22 +214,26 @@ def _with_ports(
     loopback addresses count as one host.
     """
     machine = Member(name, address, 0, 0).machine
-    taken = {a.port for n, a in new if Member(n, a, 0, 0).machine == machine}
+    taken = {a.port for other, a in new if Member(other, a, 0, 0).machine == machine}
     for member in members.values():
         if member.machine == machine:
             taken |= {member.address.port, member.operator_port, member.health_port}
-    port = next(p for p in count(_FIRST_OPERATOR_PORT, 2) if not taken & {p, p + 1})
+    port = next(
+        candidate
+        for candidate in count(_FIRST_OPERATOR_PORT, 2)
+        if not taken & {candidate, candidate + 1}
+    )
     return Member(name, address, port, port + 1)
 
 
 def _is_complete(folder: Path) -> bool:
     """Return whether a cluster's files exist. Raises :class:`PkiError` if only some do."""
-    found = [name for name in _CLUSTER_FILES if (folder / name).exists()]
-    if found and len(found) < len(_CLUSTER_FILES):
-        missing = ", ".join(name for name in _CLUSTER_FILES if name not in found)
-        message = f"{folder} contains {', '.join(found)} but lacks {missing}"
+    present = [name for name in _CLUSTER_FILES if (folder / name).exists()]
+    if present and len(present) < len(_CLUSTER_FILES):
+        missing = ", ".join(name for name in _CLUSTER_FILES if name not in present)
+        message = f"{folder} contains {', '.join(present)} but lacks {missing}"
         raise PkiError(message, cure="restore the missing files, or move the directory away")
-    return bool(found)
+    return bool(present)
 
 
 def _make_cluster(

@@ -43,4 +43,8 @@ def with_context_first(
 
 def _values_of(command: Any, option: str) -> int:  # noqa: ANN401  Typer's internal type.
     """Return how many of the following words belong to an option."""
-    return sum(one.nargs for one in command.params if option in one.opts and not one.is_flag)
+    return sum(
+        parameter.nargs
+        for parameter in command.params
+        if option in parameter.opts and not parameter.is_flag
+    )

@@ -56,7 +56,7 @@ def _unchanged(rows: Sequence[c.Row]) -> Sequence[c.Row]:
 
 
 def _service_notes(client: AgentClient, items: list[Json]) -> list[str]:
-    listed = {(one["cluster"], service_name(row)) for row in items for one in row["clusters"]}
+    listed = {(offer["cluster"], service_name(row)) for row in items for offer in row["clusters"]}
     return listing_notes(client, Selection(), listed)
 
 

@@ -283,12 +283,12 @@ def _hint_at_misplaced_option(error: BaseException | None) -> None:
     ctx = getattr(error, "ctx", None)
     path = getattr(ctx, "command_path", "").split()
     parameters = ctx.command.params if ctx else ()
-    has_formats = any("--output" in one.opts for one in parameters)
+    has_formats = any("--output" in parameter.opts for parameter in parameters)
     if has_formats and option in {"--json", "--yaml", "--wide", "--format"}:
         _print_error(f"use -o {'FORMAT' if option == '--format' else option[2:]}")
     if not _AGENT_COMMANDS.intersection(path):
         return
-    if option == "--at" and not any(option in one.opts for one in parameters):
+    if option == "--at" and not any(option in parameter.opts for parameter in parameters):
         _print_error("agents do not forward this command; use that cluster's --context or --agent")
     elif option in {"--namespace", "-n"}:
         _print_error(

@@ -51,7 +51,7 @@ def _is_state(document: Manifest) -> bool:
 
 def _objects(files: list[str], warnings: list[str]) -> list[Located]:
     """Read the objects in ``files``, and add their validation errors to ``warnings``."""
-    found: list[Located] = []
+    all_objects: list[Located] = []
     for name in files:
         data = read_file(name)
         try:
@@ -60,13 +60,13 @@ def _objects(files: list[str], warnings: list[str]) -> list[Located]:
             raise InputError(error.message, cure=error.cure) from error
         if not objects:
             warnings.append(f"{shown_name(name)} has no Kubernetes objects")
-        elif any(_is_state(one.manifest) for one in objects):
+        elif any(_is_state(located.manifest) for located in objects):
             message = f"{shown_name(name)} has replicated elements instead of Kubernetes objects"
             raise InputError(message, cure="read it with `replicator snapshot show` or `plan`")
         # Finding a line parses the file again, so the number of warnings is limited.
         warnings += islice(validation_errors(objects, data), _WARNINGS_PER_FILE)
-        found += objects
-    return found
+        all_objects += objects
+    return all_objects
 
 
 def _document(files: list[str], encoder: Encoder, *, events: bool) -> Json:

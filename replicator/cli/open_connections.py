@@ -40,10 +40,10 @@ def _query(client: AgentClient, query: Json) -> CountedConnections:
     return cast("CountedConnections", client.connections(query))
 
 
-def _obstacle(found: CountedConnections) -> str:
-    if found["node_agents"]:
+def _obstacle(counted: CountedConnections) -> str:
+    if counted["node_agents"]:
         return ""
-    return NO_KUBERNETES if found.get("source_directory") else NO_NODE_AGENTS
+    return NO_KUBERNETES if counted.get("source_directory") else NO_NODE_AGENTS
 
 
 def count(client: AgentClient, cluster: str = "", service: str = "") -> CountedConnections:
@@ -52,16 +52,19 @@ def count(client: AgentClient, cluster: str = "", service: str = "") -> CountedC
     began = time.monotonic()
     while (waited := time.monotonic() - began) < _COUNT_SECONDS:
         try:
-            found = _query(client, query | {"within_ms": int(waited * 1000)})
+            counted = _query(client, query | {"within_ms": int(waited * 1000)})
         except ReplicatorError as error:
             old = is_too_old(error)
             return _unknown(TOO_OLD if old else error.message, node_agents=False if old else None)
-        if not found["node_agents"]:
-            return _unknown(_obstacle(found), node_agents=False)
-        if found["age_seconds"] is not None and found["age_seconds"] <= time.monotonic() - began:
-            if not found.get("counts_direct"):
-                found["uncounted"].append(_gap(_NO_DIRECT))
-            return found
+        if not counted["node_agents"]:
+            return _unknown(_obstacle(counted), node_agents=False)
+        if (
+            counted["age_seconds"] is not None
+            and counted["age_seconds"] <= time.monotonic() - began
+        ):
+            if not counted.get("counts_direct"):
+                counted["uncounted"].append(_gap(_NO_DIRECT))
+            return counted
         time.sleep(_POLL_SECONDS)
     return _unknown(f"its agent gave no count within {_COUNT_SECONDS:.0f} s", node_agents=True)
 
@@ -75,16 +78,16 @@ def _unknown(reason: str, *, node_agents: bool | None) -> CountedConnections:
     return {"node_agents": node_agents, "age_seconds": None, "items": [], "uncounted": [gap]}
 
 
-def gaps(found: CountedConnections, cluster: str) -> Iterator[str]:
+def gaps(counted: CountedConnections, cluster: str) -> Iterator[str]:
     """Name the parts of a cluster that a count leaves out."""
-    for one in found["uncounted"]:
+    for gap in counted["uncounted"]:
         where = f"in {cluster}"
-        if one["nodes"]:
-            where = f"on node {named(one['nodes'])} of {cluster}"
-        elif one["services"]:
-            where = f"to {named(one['services'])} in {cluster}"
-        yield f"open connections {where} are unknown: {one['reason']}"
-    if excluded := found.get("excluded_nodes"):
+        if gap["nodes"]:
+            where = f"on node {named(gap['nodes'])} of {cluster}"
+        elif gap["services"]:
+            where = f"to {named(gap['services'])} in {cluster}"
+        yield f"open connections {where} are unknown: {gap['reason']}"
+    if excluded := counted.get("excluded_nodes"):
         yield (
             f"open connections on node {named(excluded)} of {cluster} are neither counted nor "
             "closed: the node agents' placement excludes these nodes"

@@ -44,9 +44,9 @@ def release(
     if output not in PEOPLE:
         show_document(response, output)
         return
-    for one in response["released"]:
-        gone = f"{one['removed']} of {plural(one['written'], 'address', 'addresses')}"
-        say(f"{one['service']} from {one['cluster']}: removing {gone}")
+    for withdrawal in response["released"]:
+        gone = f"{withdrawal['removed']} of {plural(withdrawal['written'], 'address', 'addresses')}"
+        say(f"{withdrawal['service']} from {withdrawal['cluster']}: removing {gone}")
     if not response["released"]:
         say("no withdrawals are deferred")
 

@@ -102,7 +102,9 @@ def _load_operator(folder: str | None) -> _Operator:
         raise RefusedError(message, cure=cure, code="not_an_operator")
     roots = load_certificates(file.with_name("ca.crt"))
     trust = TrustStore(roots, speaker.trust_domain, time.time_ns)
-    return _Operator(speaker, CertificateSigner(key, [der(one) for one in certificates]), trust)
+    return _Operator(
+        speaker, CertificateSigner(key, [der(certificate) for certificate in certificates]), trust
+    )
 
 
 def _verified(known: Decision | None, operator: _Operator) -> Decision | None:
@@ -215,7 +217,9 @@ def _extend(
 ) -> None:
     """Submit an extension ahead of its drain, so that renewing both leaves no gap."""
     wanted = replace(drain, kind=kind, setting=setting)
-    rows = (r for r in client.items("history") if r["kind"] == kind and not r["replaced"])
-    last = _verified({one.topic: one for one in map(parse, rows)}.get(wanted.topic), operator)
+    rows = (row for row in client.items("history") if row["kind"] == kind and not row["replaced"])
+    last = _verified(
+        {decision.topic: decision for decision in map(parse, rows)}.get(wanted.topic), operator
+    )
     wanted = replace(outdoing(wanted, last), epoch=drain.order)
     client.decide(described(wanted.signed(operator.signer)))

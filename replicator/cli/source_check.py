@@ -41,7 +41,7 @@ def source_warnings(config: Config, directory: Path) -> Iterator[str]:
             if item.reason in {BAD_ANNOTATION, IGNORED_EXPORT}:
                 yield f"{item.object}: {item.detail}"
         if config.target.mode == "mcs":
-            yield from (f"{key}: {one.message}" for one in _policy_warnings(service))
+            yield from (f"{key}: {warning.message}" for warning in _policy_warnings(service))
 
 
 def _policy_warnings(service: LocalService) -> Iterator[Remark]:

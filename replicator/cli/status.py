@@ -55,21 +55,21 @@ class _Cause(NamedTuple):
     @property
     def is_impact(self) -> bool:
         """Whether it only describes the effect on clients, and so belongs in the summary."""
-        return all(one.has(Trait.CLIENT_IMPACT) for one in self.findings)
+        return all(finding.has(Trait.CLIENT_IMPACT) for finding in self.findings)
 
 
 def _causes(status: Json) -> list[_Cause]:
     """Group one agent's findings by cause, without querying other agents."""
     own = {str(status["agent"]["cluster"]): diagnosis_of(as_status(status))}
-    found = examine(own)
-    findings = list(found)
+    clusters_by_finding = examine(own)
+    findings = list(clusters_by_finding)
     reports = with_unasked(own, (row["cluster"] for row in status.get("clusters") or []))
     return [
         _Cause(
             "; ".join(filter(None, (entry.headline(), *entry.details, entry.cure))),
             [findings[number] for number in entry.items],
         )
-        for entry in entries_of(reports, found, time.time_ns())
+        for entry in entries_of(reports, clusters_by_finding, time.time_ns())
     ]
 
 
@@ -104,17 +104,21 @@ def _traffic_lines(status: Json, causes: Sequence[_Cause]) -> list[tuple[str, st
     """Describe client impact. Standby agents and older releases report none."""
     if not (routing := status.get("routing")):
         return []
-    counts = [f"{n} {name.replace('_', ' ')}" for name, n in routing["outcomes"].items() if n]
+    counts = [
+        f"{count} {name.replace('_', ' ')}" for name, count in routing["outcomes"].items() if count
+    ]
     omitted = Trait.RESTRICTION | Trait.SUGGESTION  # shown under DECIDED, and by `doctor`
     typed = as_status(status)
-    notices = [one for one in notices_of(typed) if not one.has(omitted)]
-    effects = dict.fromkeys(one for each in causes if not each.is_impact for one in each.findings)
-    impact = [one for one in (*effects, *notices) if one.has(Trait.CLIENT_IMPACT)]
+    notices = [notice for notice in notices_of(typed) if not notice.has(omitted)]
+    effects = dict.fromkeys(
+        finding for cause in causes if not cause.is_impact for finding in cause.findings
+    )
+    impact = [finding for finding in (*effects, *notices) if finding.has(Trait.CLIENT_IMPACT)]
     return [
         ("routes", ", ".join(counts) or "none"),
         *(("impact", cause.text) for cause in causes if cause.is_impact),
-        *(("impact", one.message) for one in impact),
-        *(("note", one.message) for one in notices if one not in impact),
+        *(("impact", finding.message) for finding in impact),
+        *(("note", notice.message) for notice in notices if notice not in impact),
     ]
 
 
@@ -221,8 +225,8 @@ def status(
             if not (has_summary and cause.is_impact):
                 show_note(cause.text)
         if output is Format.WIDE:
-            for one in findings:
-                say(f"FINDING  {one.message}")
+            for finding in findings:
+                say(f"FINDING  {finding.message}")
 
     if watch:
         repeat(poll, interval, count)

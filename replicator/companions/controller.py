@@ -136,7 +136,10 @@ class Companions:
         """See :class:`clusters.base.Observer`."""
         refused, manifests = self.node_ports.refuses_ports, list(manifests)
         self.annotations.replace_nodes(
-            {Reference(NODE, "", name_of_node(one)): of_node(one) for one in manifests}
+            {
+                Reference(NODE, "", name_of_node(manifest)): of_node(manifest)
+                for manifest in manifests
+            }
         )
         changed = self.node_ports.nodes.replace_all(manifests)
         self._nodes_changed(changed, refused=refused)
@@ -186,9 +189,14 @@ class Companions:
         """Yield the companions that a service has or may need."""
         asked = self.health.name(key) is not None or key in self.health.on_exports
         for purpose, wanted in (Purpose.NODES, self.node_ports.enabled), (Purpose.HEALTH, asked):
-            one = Companion(key, purpose)
-            if wanted or self._index.existing(one) or one in self._warned or one in self._errors:
-                yield one
+            companion = Companion(key, purpose)
+            if (
+                wanted
+                or self._index.existing(companion)
+                or companion in self._warned
+                or companion in self._errors
+            ):
+                yield companion
 
     def _routes_changed(self, keys: Collection[ServiceKey]) -> None:
         for key in keys if self._index.owners else ():
@@ -316,7 +324,7 @@ class Companions:
         if not self._may_export(key.namespace):
             plan = CompanionPlan(self._undoing(companion, plan.changes))
         gave_up_ports = refusal is None and self._refusal(companion) is not None
-        writes = any(one.kind == "Service" for one in plan.changes)
+        writes = any(change.kind == "Service" for change in plan.changes)
         warnings = list(plan.warnings)
         if not writes or gave_up_ports:
             self._forget_error(companion)
@@ -340,11 +348,17 @@ class Companions:
         a load balancer may still use it.
         """
         existing = self._index.existing(companion)
-        ours = {name: one for name, one in existing.items() if self._sources.has_written(one)}
+        ours = {
+            name: manifest
+            for name, manifest in existing.items()
+            if self._sources.has_written(manifest)
+        }
         if companion.purpose is Purpose.NODES:
             return list(changes) if ours else []
-        failing = {name for name, one in ours.items() if is_failing(one)}
-        return [one for one in changes if one.op is ChangeOp.UPDATE and one.name in failing]
+        failing = {name for name, manifest in ours.items() if is_failing(manifest)}
+        return [
+            change for change in changes if change.op is ChangeOp.UPDATE and change.name in failing
+        ]
 
     def has_check(self, key: ServiceKey) -> bool:
         """Whether this agent manages health companions for a service; shadow mode does not."""

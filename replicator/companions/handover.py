@@ -60,14 +60,14 @@ def handover_slices(
         return
     # kube-proxy matches ports by name, and learns of a new name before Kubernetes updates a slice.
     names = {(old.name, old.protocol): new.name for old, new in pairs}
-    for one in slices:
+    for forwarded in slices:
         ports = [
             {"name": names[port.name, port.protocol], "protocol": port.protocol, "port": port.port}
-            for port in one.ports
+            for port in forwarded.ports
             if (port.name, port.protocol) in names
         ]
-        if ports and one.pods:
-            yield _slice(observed["metadata"], one, ports)
+        if ports and forwarded.pods:
+            yield _slice(observed["metadata"], forwarded, ports)
 
 
 def _slice(companion: Manifest, source: Forwarded, ports: list[Manifest]) -> Manifest:
@@ -114,7 +114,11 @@ class Handovers:
     def nodes(self, companion: ServiceKey) -> set[str]:
         """Return the nodes on which a companion still forwards to former pods."""
         slices = self._slices.get(companion, {}).values()
-        return {str(e.get("nodeName")) for one in slices for _, e in entries_of(one.manifest)}
+        return {
+            str(entry.get("nodeName"))
+            for handover in slices
+            for _, entry in entries_of(handover.manifest)
+        }
 
     def prepare(
         self, companion: ServiceKey, needed: Iterable[Manifest], now: float
@@ -130,4 +134,8 @@ class Handovers:
     def expired(self, companion: ServiceKey, now: float) -> list[SliceChange]:
         """Return the deletions that are due."""
         slices = sorted(self._slices.get(companion, {}).items())
-        return [SliceChange(ChangeOp.DELETE, one.manifest) for _, one in slices if one.until <= now]
+        return [
+            SliceChange(ChangeOp.DELETE, handover.manifest)
+            for _, handover in slices
+            if handover.until <= now
+        ]

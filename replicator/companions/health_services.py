@@ -102,16 +102,20 @@ class HealthServices:
         inputs, _ = self._router.inputs.of(view, Output.DISCOVERY, assumed)
         exports, silent = self._inventory.others.exports(key), self.silent()
         for name in sorted(exports.keys() & inputs.endpoints.keys() - silent):
-            one = inputs.conditions[name]
+            condition = inputs.conditions[name]
             if (
                 (HEALTH_PROPERTY, True) in exports[name].properties
                 and inputs.policy.failover.permits(name)
-                and one.weight
-                and not (one.drained or one.unreachable)
+                and condition.weight
+                and not (condition.drained or condition.unreachable)
             ):
-                zones, nodes = one.unreachable_zones, one.unreachable_nodes
+                zones, nodes = condition.unreachable_zones, condition.unreachable_nodes
                 passing = filter(_passes, inputs.endpoints[name])
-                usable = (e for e in passing if e.zone not in zones and e.node not in nodes)
+                usable = (
+                    endpoint
+                    for endpoint in passing
+                    if endpoint.zone not in zones and endpoint.node not in nodes
+                )
                 if ready := ready_pods(Endpoints(usable)):
                     others[name] = ready
         failing = bool(others) or (traffic.drained and traffic.last)
@@ -125,7 +129,9 @@ class HealthServices:
             message = f"{_NO_EFFECT} on a ServiceExport. Move it to the Service."
             warnings = [Remark("InvalidHealthService", message)] * (key in self.on_exports)
             unneeded = filter(self._sources.may_delete, existing.values())
-            return CompanionPlan([SliceChange(ChangeOp.DELETE, one) for one in unneeded], warnings)
+            return CompanionPlan(
+                [SliceChange(ChangeOp.DELETE, manifest) for manifest in unneeded], warnings
+            )
         local = self._sources.local(key)
         template = self._sources.template(local, Purpose.HEALTH)
         if self._index.shapes[key].deleting:
@@ -158,9 +164,9 @@ class HealthServices:
                 moves = failing != self.is_failing(key)
                 yield change.with_priority(Priority.REROUTE) if moves else change
         if complete:
-            for name, one in existing.items():
-                if name not in wanted and self._sources.may_delete(one):
-                    yield SliceChange(ChangeOp.DELETE, one)
+            for name, manifest in existing.items():
+                if name not in wanted and self._sources.may_delete(manifest):
+                    yield SliceChange(ChangeOp.DELETE, manifest)
 
     def _warnings(
         self, local: LocalService, name: str, template: Template | None

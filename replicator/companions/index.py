@@ -49,15 +49,15 @@ def ports_of(manifest: Manifest) -> tuple[ServicePort, ...]:
     listed: Any = mapping(manifest.get("spec")).get("ports")
     return tuple(
         ServicePort(
-            intern(str(one.get("name") or "")),
-            intern(str(one.get("protocol") or "TCP")),
-            one["port"],
-            one.get("targetPort") or one["port"],
-            one.get("appProtocol") or None,
-            one.get("nodePort") or 0,
+            intern(str(port.get("name") or "")),
+            intern(str(port.get("protocol") or "TCP")),
+            port["port"],
+            port.get("targetPort") or port["port"],
+            port.get("appProtocol") or None,
+            port.get("nodePort") or 0,
         )
-        for one in (listed if isinstance(listed, list) else ())
-        if isinstance(one, dict) and isinstance(one.get("port"), int)
+        for port in (listed if isinstance(listed, list) else ())
+        if isinstance(port, dict) and isinstance(port.get("port"), int)
     )
 
 
@@ -78,7 +78,9 @@ def shape_of(manifest: Manifest) -> Shape:
         uid=str(metadata.get("uid") or ""),
         selector=tuple(sorted(selector.items())),
         ports=tuple(port._replace(node_port=0) for port in ports_of(manifest)),
-        families=tuple(intern(str(one)) for one in families) if isinstance(families, list) else (),
+        families=tuple(intern(str(family)) for family in families)
+        if isinstance(families, list)
+        else (),
         affinity_seconds=affinity,
         publishes_not_ready=spec.get("publishNotReadyAddresses") is True,
         headless=spec.get("clusterIP") == "None",

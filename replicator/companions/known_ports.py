@@ -44,7 +44,7 @@ class KnownPorts:
 
     def set(self, key: ServiceKey, ports: tuple[ServicePort, ...]) -> None:
         """Replace the ports of a service. An empty tuple forgets the service."""
-        kept = tuple(one._replace(target=0, app_protocol=None) for one in ports if one.node_port)
+        kept = tuple(port._replace(target=0, app_protocol=None) for port in ports if port.node_port)
         if kept != self._ports.pop(key, ()):
             self._changed.set()
         if kept:
@@ -69,9 +69,9 @@ class KnownPorts:
             await self._changed.wait()
             self._changed.clear()
             rows = [
-                [*key, one.name, one.protocol, one.port, one.node_port]
+                [*key, port.name, port.protocol, port.port, port.node_port]
                 for key in sorted(self._ports)
-                for one in self._ports[key]
+                for port in self._ports[key]
             ]
             try:
                 data = orjson.dumps(rows)
@@ -87,9 +87,9 @@ class KnownPorts:
 
 
 def _decoded(data: bytes) -> dict[ServiceKey, tuple[ServicePort, ...]]:
-    found: dict[ServiceKey, tuple[ServicePort, ...]] = {}
+    ports_by_service: dict[ServiceKey, tuple[ServicePort, ...]] = {}
     for namespace, service, name, protocol, port, node_port, *_ in orjson.loads(data):
         key = ServiceKey(str(namespace), str(service))
-        one = ServicePort(str(name), str(protocol), int(port), 0, None, int(node_port))
-        found[key] = (*found.get(key, ()), one)
-    return found
+        service_port = ServicePort(str(name), str(protocol), int(port), 0, None, int(node_port))
+        ports_by_service[key] = (*ports_by_service.get(key, ()), service_port)
+    return ports_by_service

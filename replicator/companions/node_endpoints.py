@@ -58,11 +58,11 @@ def _pods_of(manifest: Manifest) -> tuple[dict[_Place, _Pods], Forwarded]:
             counted[node, (ready, serving, terminating)] += 1
             if ready or (serving and terminating):
                 usable.append((address, node))
-    found: dict[_Place, _Pods] = {}
+    pods_by_place: dict[_Place, _Pods] = {}
     for (node, (ready, serving, terminating)), count in counted.items():
         state = _State(ready, serving, not terminating)
-        found.setdefault((node, family), Counter())[ports or (), state] = count
-    return found, Forwarded(family, ports or (), usable)
+        pods_by_place.setdefault((node, family), Counter())[ports or (), state] = count
+    return pods_by_place, Forwarded(family, ports or (), usable)
 
 
 class NodeEndpoints:
@@ -175,7 +175,9 @@ class NodeEndpoints:
         served = [ipv6 for ipv6, addresses in self._ready.items() if addresses]
         held, self._held = self._held, {}
         # Gains come first, because they decide whether a former node is still needed.
-        for address in sorted(wanted, key=lambda one: not any(e.ready for e in wanted[one])):
+        for address in sorted(
+            wanted, key=lambda candidate: not any(endpoint.ready for endpoint in wanted[candidate])
+        ):
             if self._is_settling(address, wanted[address], now, settle):
                 continue
             until = self._handover_end(address, wanted[address], handed_over)
@@ -193,15 +195,17 @@ class NodeEndpoints:
 
     def _settled_ports(self, ports: NodePorts, now: float, settle: float) -> NodePorts:
         """Leave out new ports, and add the former names of ports, which slices may still have."""
-        former = {key: (one.port, one.protocol) for key, one in self._ports.items()}
-        current = {(one.port, one.protocol): one for one in ports.values()}
+        former = {key: (port.port, port.protocol) for key, port in self._ports.items()}
+        current = {(port.port, port.protocol): port for port in ports.values()}
         new = current.keys() - former.values()
         if len(new) == len(current):
             new = set()  # No port stays, so the nodes settle instead.
         opening = {number: self._opening.get(number, now + settle) for number in new}
         self._opening = {number: at for number, at in opening.items() if now < at}
         return {key: current[number] for key, number in former.items() if number in current} | {
-            key: one for key, one in ports.items() if (one.port, one.protocol) not in self._opening
+            key: port
+            for key, port in ports.items()
+            if (port.port, port.protocol) not in self._opening
         }
 
     def _wanted(self, address: str) -> list[Endpoint]:
@@ -211,7 +215,10 @@ class NodeEndpoints:
         best: dict[Port, tuple[_State, str]] = {}
         for place in self._places.get(address, ()):
             for ports, state in self._pods[place]:
-                for port in filter(None, (self._ports.get((p.name, p.protocol)) for p in ports)):
+                for port in filter(
+                    None,
+                    (self._ports.get((pod_port.name, pod_port.protocol)) for pod_port in ports),
+                ):
                     best[port] = max((state, place[0]), best.get(port, (state, place[0])))
         groups: dict[tuple[_State, str], list[Port]] = {}
         for port in sorted(best, key=Port.sort_key):
@@ -233,16 +240,19 @@ class NodeEndpoints:
     def _handover_end(self, address: str, wanted: list[Endpoint], nodes: Collection[str]) -> float:
         """Return until when a node that has lost its ready pods to a handover may stay ready."""
         ipv6 = ":" in address
-        if address not in self._ready[ipv6] or any(one.ready for one in wanted):
+        if address not in self._ready[ipv6] or any(endpoint.ready for endpoint in wanted):
             return -inf
         if self._published[address][0].node not in nodes:
             return -inf
-        return max((at for one, at in self._settling.items() if (":" in one) == ipv6), default=-inf)
+        return max(
+            (at for settling, at in self._settling.items() if (":" in settling) == ipv6),
+            default=-inf,
+        )
 
     def _cut_settling_short(self, *, ipv6: bool) -> Iterable[Edit]:
         """Publish the successors of the last ready node. They may work, and nothing else does."""
         edits = list[Edit]()
-        for address in sorted(one for one in self._settling if (":" in one) == ipv6):
+        for address in sorted(settling for settling in self._settling if (":" in settling) == ipv6):
             del self._settling[address]
             edits += self._publish(address, self._wanted(address))
         return edits
@@ -256,7 +266,7 @@ class NodeEndpoints:
         return (
             self._ready[ipv6] == {address}
             and any(map(_forwards, wanted))
-            and not any(one.ready for one in wanted)
+            and not any(endpoint.ready for endpoint in wanted)
             and any((":" in other) == ipv6 for other in self._settling)
         )
 
@@ -264,16 +274,16 @@ class NodeEndpoints:
         published, edits = self._published.get(address, []), list[Edit]()
         if wanted == published:
             return edits
-        for one in self._published.pop(address, ()):
-            index = bisect_left(self._order, order_of(one))
+        for endpoint in self._published.pop(address, ()):
+            index = bisect_left(self._order, order_of(endpoint))
             del self._order[index]
             edits.append((index, None))
-        for one in wanted:
-            index = bisect_left(self._order, order := order_of(one))
+        for endpoint in wanted:
+            index = bisect_left(self._order, order := order_of(endpoint))
             self._order.insert(index, order)
-            edits.append((index, one))
+            edits.append((index, endpoint))
         if wanted:
             self._published[address] = wanted
         ready = self._ready[":" in address]
-        (ready.add if any(one.ready for one in wanted) else ready.discard)(address)
+        (ready.add if any(endpoint.ready for endpoint in wanted) else ready.discard)(address)
         return edits

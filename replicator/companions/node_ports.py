@@ -178,13 +178,13 @@ class NodePorts:
         if template is None or template.service.headless:
             return replace(local, endpoints=())
         pod_ports = [
-            Port(one.name, one.target, one.protocol, one.app_protocol)
-            for one in template.exported_ports
-            if isinstance(one.target, int)
+            Port(port.name, port.target, port.protocol, port.app_protocol)
+            for port in template.exported_ports
+            if isinstance(port.target, int)
         ]
-        pod_ports += [one for ports in (tracker.pod_ports if tracker else ()) for one in ports]
+        pod_ports += [port for ports in (tracker.pod_ports if tracker else ()) for port in ports]
         # Importers cannot apply the rule, because they do not see the pod's port number.
-        if any(one.protocol == "TCP" and not may_probe(one) for one in pod_ports):
+        if any(port.protocol == "TCP" and not may_probe(port) for port in pod_ports):
             local = with_property(local, PROBE_PROPERTY, value=False)
         if tracker is None:
             return replace(local, endpoints=())
@@ -245,20 +245,22 @@ class NodePorts:
             message += "Replicator does not manage, has the name of its companion. Delete it."
             return CompanionPlan((), [Remark("CompanionNameTaken", message)])
         planned = self._steps(key, template, observed, error)
-        allowed = [one for one in planned if not (one.opens and self.refuses_ports)]
+        allowed = [step for step in planned if not (step.opens and self.refuses_ports)]
         warnings = [] if template.exported_ports else [_NO_PORTS]
         if allowed != planned:
             message = "Node ports are not opened for this Service, because Nodes have public "
             message += f"addresses: {self._public_nodes()}. To continue, {PUBLIC_CURE}."
             warnings.append(Remark("PublicNodes", message, topic="nodes"))
-        changes = (node_change(companion, name, s.template, s.ports, observed) for s in allowed)
+        changes = (
+            node_change(companion, name, step.template, step.ports, observed) for step in allowed
+        )
         change = next(filter(None, changes), None)
         return CompanionPlan([*self._handover(key, change), change] if change else [], warnings)
 
     def _handover(self, key: ServiceKey, change: SliceChange) -> Iterator[SliceChange]:
         observed, tracker = self._observed(key), self._tracker(key)
         if observed and tracker and self._sources.writes_slices:
-            slices = (one for _, one in sorted(tracker.forwarded.items()))
+            slices = (forwarded for _, forwarded in sorted(tracker.forwarded.items()))
             needed = handover_slices(observed, change.manifest, slices)
             yield from self._handovers.prepare(_own_name(key), needed, self._clock.monotonic())
 
@@ -291,16 +293,16 @@ class NodePorts:
         now = self._clock.monotonic()
         closing = self._closing.pop(key, None) or Closing(partial(self._wake_at, _own_name(key)))
         if observed is not None and node_ports(observed):
-            found = list(steps(template, observed, closing, now))
+            planned = list(steps(template, observed, closing, now))
             if closing:
                 self._closing[key] = closing
-            return found
+            return planned
         taken = error is not None and error.code == PORT_UNAVAILABLE
         if taken and now - self._reclaiming.setdefault(key, now) >= _RECLAIM_SECONDS:
             self.known_ports.set(key, ())
         ports = with_node_ports(template.exported_ports, self.known_ports.get(key))
         # The former ports come back first, because a new one may be refused.
-        ports = [one for one in ports if one.node_port] or ports
+        ports = [port for port in ports if port.node_port] or ports
         return [Step(template, ports, opens=True)] if ports else []
 
     def is_reclaiming(self, companion: Companion, error: ClusterError) -> bool:
@@ -321,7 +323,10 @@ class NodePorts:
         if (observed := self._observed(key)) is None:
             return
         name = observed["metadata"]["name"]
-        ports = [f"{p.name} {p.port}/{p.protocol}".strip() for p in node_ports(observed).values()]
+        ports = [
+            f"{port.name} {port.port}/{port.protocol}".strip()
+            for port in node_ports(observed).values()
+        ]
         if self._is_wanted(self._sources.local(key)):
             shown = listed(ports)
             yield f"other clusters reach it through the node ports of Service {name}: {shown}"
@@ -334,7 +339,9 @@ class NodePorts:
             message = f"Nodes have public addresses: {self._public_nodes()}; no node port is "
             message += "opened, and existing ones may be reachable from the internet"
             yield Problem("public_nodes", message, PUBLIC_CURE)
-        for name, family in sorted(set().union(*(t.unplaced for t in self._tracked.values()))):
+        for name, family in sorted(
+            set().union(*(tracker.unplaced for tracker in self._tracked.values()))
+        ):
             fault = self.nodes.by_name[name].fault
             fault = fault or f"it has no {family} address; add one to its annotation {ADDRESS}"
             why, _, cure = fault.rpartition("; ")

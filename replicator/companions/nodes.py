@@ -60,7 +60,7 @@ class Nodes:
         fields = None if manifest is None else _fields_of(manifest)
         if fields == (former := self._fields.get(name)):
             return ()
-        old, new = (one.pod_cidrs if one else () for one in (former, fields))
+        old, new = (version.pod_cidrs if version else () for version in (former, fields))
         self._cidrs_changed |= old != new
         for index in (self._fields, self.by_name, self.public):
             index.pop(name, None)
@@ -81,15 +81,15 @@ class Nodes:
     def in_pod_cidr(self) -> Callable[[str], bool] | None:
         """Tests a canonical address; None without pod CIDRs. It is replaced when they change."""
         if self._cidrs_changed:
-            cidrs = [cidr for one in self._fields.values() for cidr in one.pod_cidrs]
+            cidrs = [cidr for node in self._fields.values() for cidr in node.pod_cidrs]
             self._in_pod_cidr, self._cidrs_changed = _membership(cidrs) if cidrs else None, False
         return self._in_pod_cidr
 
 
 def _membership(cidrs: Iterable[str]) -> Callable[[str], bool]:
     """Return a test whose cost does not grow with the number of Nodes."""
-    ranges = {one for cidr in cidrs for one in _ranges(cidr)}
-    sizes = {one[:2] for one in ranges}
+    ranges = {address_range for cidr in cidrs for address_range in _ranges(cidr)}
+    sizes = {address_range[:2] for address_range in ranges}
 
     # Every plan tests all remote addresses. Without the cache, one changed pod of 5,000 takes 3
     # times the importer's CPU time (``bench.write_path``).
@@ -107,16 +107,16 @@ def name_of_node(manifest: Manifest) -> str:
 
 
 def _part(manifest: Manifest, name: str) -> Manifest:
-    found = manifest.get(name)
-    return found if isinstance(found, dict) else {}
+    part = manifest.get(name)
+    return part if isinstance(part, dict) else {}
 
 
 def _fields_of(manifest: Manifest) -> _Fields:
     spec, listed = _part(manifest, "spec"), _part(manifest, "status").get("addresses") or ()
     addresses = tuple(
-        (one["type"], str(one.get("address")))
-        for one in listed
-        if isinstance(one, dict) and one.get("type") in (_INTERNAL, _EXTERNAL)
+        (address["type"], str(address.get("address")))
+        for address in listed
+        if isinstance(address, dict) and address.get("type") in (_INTERNAL, _EXTERNAL)
     )
     cidrs = spec.get("podCIDRs") or [spec.get("podCIDR")]
     override, zone = text_of(manifest, "annotations", ADDRESS), text_of(manifest, "labels", _ZONE)

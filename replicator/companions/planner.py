@@ -45,16 +45,18 @@ class Template(NamedTuple):
     @property
     def exported_ports(self) -> list[ServicePort]:
         """The ports of ``pods`` that ``service`` lists. A backend may have private ones."""
-        listed = {(one.name, one.protocol) for one in self.service.ports}
-        return [one for one in self.pods.ports if (one.name, one.protocol) in listed]
+        listed = {(port.name, port.protocol) for port in self.service.ports}
+        return [port for port in self.pods.ports if (port.name, port.protocol) in listed]
 
 
 def node_ports(observed: Manifest | None) -> dict[tuple[str, str], Port]:
     """Return the ports to publish for a node companion, by name and protocol."""
     return {
-        (one.name, one.protocol): Port(one.name, one.node_port, one.protocol, one.app_protocol)
-        for one in ports_of(observed or {})
-        if one.node_port
+        (port.name, port.protocol): Port(
+            port.name, port.node_port, port.protocol, port.app_protocol
+        )
+        for port in ports_of(observed or {})
+        if port.node_port
     }
 
 
@@ -62,15 +64,18 @@ def with_node_ports(
     wanted: Sequence[ServicePort], known: Sequence[ServicePort]
 ) -> list[ServicePort]:
     """Give each port the node port of the known port with its name, target or else number."""
-    found, free = list(wanted), {at: one for at, one in enumerate(known) if one.node_port}
+    assigned, free = (
+        list(wanted),
+        {at: known_port for at, known_port in enumerate(known) if known_port.node_port},
+    )
     for field in ("name", "target", "port"):
         matches = defaultdict[tuple[str, object], deque[int]](deque)
-        for at, one in free.items():
-            matches[one.protocol, getattr(one, field)].append(at)
-        for index, port in enumerate(found):
-            if not port.node_port and (some := matches[port.protocol, getattr(port, field)]):
-                found[index] = port._replace(node_port=free.pop(some.popleft()).node_port)
-    return found
+        for at, known_port in free.items():
+            matches[known_port.protocol, getattr(known_port, field)].append(at)
+        for index, port in enumerate(assigned):
+            if not port.node_port and (positions := matches[port.protocol, getattr(port, field)]):
+                assigned[index] = port._replace(node_port=free.pop(positions.popleft()).node_port)
+    return assigned
 
 
 def node_change(
@@ -112,12 +117,14 @@ def consequence(change: SliceChange, observed: Manifest | None) -> str:
     before, after = shape_of(observed), shape_of(change.manifest)
     if before.selector != after.selector:
         return "other clusters still use the previous selector"
-    targets = {(one.node_port, one.protocol): one.target for one in ports_of(observed)}
+    targets = {(port.node_port, port.protocol): port.target for port in ports_of(observed)}
     ports = ports_of(change.manifest)
-    if any(targets.get((one.node_port, one.protocol), one.target) != one.target for one in ports):
+    if any(
+        targets.get((port.node_port, port.protocol), port.target) != port.target for port in ports
+    ):
         return "other clusters still use the previous target ports"
-    missing = [f"port {one.name or one.port}" for one in ports if not one.node_port]
-    missing += [one for one in after.families if one not in before.families]
+    missing = [f"port {port.name or port.port}" for port in ports if not port.node_port]
+    missing += [family for family in after.families if family not in before.families]
     return f"other clusters cannot use {', '.join(missing)}" if missing else ""
 
 
@@ -164,7 +171,7 @@ def _change(
 ) -> SliceChange | None:
     key, before = companion.service, observed or {"metadata": {}}
     owner = {"apiVersion": "v1", "kind": "Service", "name": key.name, "uid": template.service.uid}
-    others = [one for one in owners(before) if not is_service_owner(one)]
+    others = [reference for reference in owners(before) if not is_service_owner(reference)]
     marks = {ANNOTATION_COMPANION: f"{key.name}/{name}", ANNOTATION_WRITER: template.writer}
     annotations = texts(before, "annotations")
     if companion.purpose is Purpose.NODES:

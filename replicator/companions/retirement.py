@@ -52,14 +52,16 @@ class Retirement:
         if not self._retiring:
             return []
         own, acknowledged, released = self._replica.own, self._acknowledged(), []
-        for key, one in self._retiring.items():
-            sealed = not own.dirty or own.head is not one.former_head
-            if one.version is None and own.head is not None and sealed:
-                one.version = own.head.version
-            if one.version is not None and (acknowledged is None or acknowledged >= one.version):
-                one.delete_at = min(one.delete_at, now + GRACE_SECONDS)
-            if now >= one.delete_at and not one.released:
-                one.released = True
+        for key, retiring in self._retiring.items():
+            sealed = not own.dirty or own.head is not retiring.former_head
+            if retiring.version is None and own.head is not None and sealed:
+                retiring.version = own.head.version
+            if retiring.version is not None and (
+                acknowledged is None or acknowledged >= retiring.version
+            ):
+                retiring.delete_at = min(retiring.delete_at, now + GRACE_SECONDS)
+            if now >= retiring.delete_at and not retiring.released:
+                retiring.released = True
                 released.append(key)
         return released
 
@@ -71,20 +73,30 @@ class Retirement:
     def _acknowledged(self) -> Version | None:
         """Return the version that every other cluster has; None if there is no other cluster."""
         replica, members = self._replica, self._members()
-        told = {name: one for name, one in replica.acknowledged.items() if name in members}
+        told = {
+            name: acknowledgement
+            for name, acknowledgement in replica.acknowledged.items()
+            if name in members
+        }
         mine, sessions = replica.own.origin, replica.sessions.values()
-        linked = {one.cluster for one in sessions if one.peer is not None and mine in one.cursors}
-        found = waited_for(told, linked, len(members))
-        if sum(one.speaks_for for one in found) < len(members):
+        linked = {
+            session.cluster
+            for session in sessions
+            if session.peer is not None and mine in session.cursors
+        }
+        awaited = waited_for(told, linked, len(members))
+        if sum(acknowledgement.speaks_for for acknowledgement in awaited) < len(members):
             return ZERO
-        return min((one.version for one in found), default=None)
+        return min((acknowledgement.version for acknowledgement in awaited), default=None)
 
     def overdue(self, now: float) -> tuple[list[ServiceKey], list[str]]:
         """Return the services that have waited long for acknowledgements, and from whom."""
         late = {
-            key: one.version
-            for key, one in self._retiring.items()
-            if one.version and one.delete_at == inf and now - one.since >= GRACE_SECONDS
+            key: retiring.version
+            for key, retiring in self._retiring.items()
+            if retiring.version
+            and retiring.delete_at == inf
+            and now - retiring.since >= GRACE_SECONDS
         }
         if not late:
             return [], []

@@ -53,7 +53,7 @@ class Sources:
         would otherwise overwrite each other's mark forever.
         """
         existing = self.index.existing(companion).values() if self._shadow else ()
-        writers = (text_of(one, "annotations", ANNOTATION_WRITER) for one in existing)
+        writers = (text_of(manifest, "annotations", ANNOTATION_WRITER) for manifest in existing)
         return next(filter(None, writers), self.writer)
 
     def may_delete(self, observed: Manifest) -> bool:
@@ -80,7 +80,11 @@ class Sources:
     def forget(self, key: ServiceKey) -> None:
         """Forget what the companions of a deleted Service have read, which may never change."""
         own = {Companion(key, purpose) for purpose in Purpose}
-        for source in [one for one, some in self._dependents.items() if not own.isdisjoint(some)]:
+        for source in [
+            service
+            for service, dependents in self._dependents.items()
+            if not own.isdisjoint(dependents)
+        ]:
             self._dependents[source] -= own
             if not self._dependents[source]:
                 del self._dependents[source]

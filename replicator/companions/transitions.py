@@ -38,14 +38,14 @@ def is_closed(companion: Manifest) -> bool:
 
 def open_ports(observed: Manifest | None) -> list[ServicePort]:
     """Return the ports of a companion that have a node port."""
-    return [one for one in ports_of(observed or {}) if one.node_port]
+    return [port for port in ports_of(observed or {}) if port.node_port]
 
 
 def successors(
     ports: Sequence[ServicePort], observed: Manifest | None
 ) -> Iterator[tuple[ServicePort, ServicePort]]:
     """Pair each open port of a companion with the one of ``ports`` that has its node port."""
-    by_number = {(one.node_port, one.protocol): one for one in ports}
+    by_number = {(port.node_port, port.protocol): port for port in ports}
     for old in open_ports(observed):
         if (new := by_number.get((old.node_port, old.protocol))) is not None:
             yield old, new
@@ -73,24 +73,30 @@ class Closing:
 
     def still_open(self, removed: Sequence[object], now: float) -> set[object]:
         """Replace the removed items, and return those that other clusters may still use."""
-        if any(one not in self._until for one in removed):
+        if any(number not in self._until for number in removed):
             self._wake_at(now + CLOSING_SECONDS)
-        self._until = {one: self._until.get(one, now + CLOSING_SECONDS) for one in removed}
-        return {one for one, until in self._until.items() if now < until}
+        self._until = {number: self._until.get(number, now + CLOSING_SECONDS) for number in removed}
+        return {number for number, until in self._until.items() if now < until}
 
 
 def steps(template: Template, observed: Manifest, closing: Closing, now: float) -> Iterator[Step]:
     """Yield the states through which a companion with open ports reaches ``template``."""
     shape, pods = shape_of(observed), template.pods
     wanted = with_node_ports(template.exported_ports, open_ports(observed))
-    kept = [one for one in wanted if one.node_port]
+    kept = [port for port in wanted if port.node_port]
     staying = {old for old, _ in successors(kept, observed)}
-    removed = {(p.node_port, p.protocol): p for p in open_ports(observed) if p not in staying}
+    removed = {
+        (port.node_port, port.protocol): port
+        for port in open_ports(observed)
+        if port not in staying
+    }
     # The primary family is immutable, and a new companion would interrupt the other family.
-    unused = [one for one in shape.families[1:] if one not in pods.families]
+    unused = [family for family in shape.families[1:] if family not in pods.families]
     in_use = closing.still_open([] if is_closed(observed) else [*removed, *unused], now)
-    leaving = [_beside(wanted, one) for number, one in removed.items() if number in in_use]
-    families = tuple(one for one in shape.families if one not in unused or one in in_use)
+    leaving = [_beside(wanted, port) for number, port in removed.items() if number in in_use]
+    families = tuple(
+        family for family in shape.families if family not in unused or family in in_use
+    )
 
     current = template._replace(pods=pods._replace(families=families))
     if kept or leaving:
@@ -98,7 +104,7 @@ def steps(template: Template, observed: Manifest, closing: Closing, now: float) 
     else:
         closed = current.pods._replace(selector=tuple(sorted((*pods.selector, _NO_PODS))))
         yield Step(template._replace(pods=closed), open_ports(observed))
-    if added := tuple(one for one in pods.families if one not in families):
+    if added := tuple(family for family in pods.families if family not in families):
         current = template._replace(pods=pods._replace(families=families + added))
         if kept:
             yield Step(current, _joined(kept, leaving), opens=True)
@@ -108,14 +114,14 @@ def steps(template: Template, observed: Manifest, closing: Closing, now: float) 
 
 def _joined(ports: Sequence[ServicePort], leaving: Sequence[ServicePort]) -> list[ServicePort]:
     """Append the ``leaving`` ports. A port can be unnamed only if it is the only one."""
-    named = (one._replace(name=one.name or "unnamed") for one in ports)
+    named = (port._replace(name=port.name or "unnamed") for port in ports)
     return [*named, *leaving] if leaving else list(ports)
 
 
 def _beside(wanted: Sequence[ServicePort], port: ServicePort) -> ServicePort:
     """Give a removed port a name and a number that are valid in a Service with ``wanted``."""
-    if any(port.name in ("", one.name or "unnamed") for one in wanted):
+    if any(port.name in ("", other.name or "unnamed") for other in wanted):
         port = port._replace(name=f"closing-{port.node_port}-{port.protocol.lower()}")
-    if any((one.port, one.protocol) == (port.port, port.protocol) for one in wanted):
+    if any((other.port, other.protocol) == (port.port, port.protocol) for other in wanted):
         port = port._replace(port=port.node_port)
     return port

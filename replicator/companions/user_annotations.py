@@ -38,18 +38,18 @@ def of_service(manifest: Manifest, *, exports_annotated: bool) -> Annotated:
     those that the agent reads do. They are not saved, or each deployment would rewrite the
     checkpoint.
     """
-    found: Mapping[str, str] = names.texts(manifest, "annotations")
+    texts: Mapping[str, str] = names.texts(manifest, "annotations")
     marks = names.ANNOTATION_EXPORTED, names.ANNOTATION_DERIVED, ANNOTATION_COMPANION
-    is_managed = any(mark in found for mark in marks)
+    is_managed = any(mark in texts for mark in marks)
     if is_managed:
         _, exported = names.exported_names(manifest)
-        keys = with_copies(found, {}).keys() - exported - _NOT_BY_USERS
+        keys = with_copies(texts, {}).keys() - exported - _NOT_BY_USERS
     else:
-        keys = found.keys() & {*ANNOTATIONS, GLOBAL_ANNOTATION, EXPORT_ANNOTATION}
+        keys = texts.keys() & {*ANNOTATIONS, GLOBAL_ANNOTATION, EXPORT_ANNOTATION}
         if not exports_annotated:
             keys.discard(EXPORT_ANNOTATION)
     ours_first = sorted(keys, key=lambda key: (not key.startswith(PREFIX), key))
-    values = {key: _recorded(key, found[key]) for key in ours_first[:_MOST_ANNOTATIONS]}
+    values = {key: _recorded(key, texts[key]) for key in ours_first[:_MOST_ANNOTATIONS]}
     return Annotated(_uid(manifest), values, is_saved=is_managed)
 
 

@@ -78,14 +78,14 @@ def read_document(data: bytes, name: str) -> Document:
 
 def _only_node(loader: yaml.SafeLoader) -> yaml.Node | None:
     """Return the only document that has content; templates often leave empty ones."""
-    found = None
+    only_node = None
     while loader.check_node():
         node = loader.get_node()
         if node is not None and node.tag != _NULL:
-            if found is not None:
+            if only_node is not None:
                 raise _error_at(node, "a second YAML document begins; remove the `---` before it")
-            found = node
-    return found
+            only_node = node
+    return only_node
 
 
 def _is_text(node: yaml.Node) -> bool:
@@ -100,10 +100,12 @@ def _value(loader: yaml.SafeLoader, node: yaml.Node, place: Place, document: Doc
         raise _error_at(node, "nested too deeply, or too many values")
     document.lines.setdefault(place, node.start_mark.line + 1)
     if isinstance(node, yaml.SequenceNode):
-        return [_value(loader, item, (*place, n), document) for n, item in enumerate(node.value)]
+        return [
+            _value(loader, item, (*place, index), document) for index, item in enumerate(node.value)
+        ]
     if not isinstance(node, yaml.MappingNode):
         return node.value if _is_text(node) else loader.construct_object(node)
-    found = {}
+    mapping = {}
     for key_node, value_node in node.value:
         if key_node.tag == _MERGE:
             raise _error_at(key_node, "the merge key << is not supported; repeat the values")
@@ -115,8 +117,8 @@ def _value(loader: yaml.SafeLoader, node: yaml.Node, place: Place, document: Doc
             raise _error_at(key_node, f"duplicate key {key[:80]!r}, first set on line {first}")
         document.lines[*place, key] = key_node.start_mark.line + 1
         if (value_node.tag, value_node.value) != (_NULL, ""):
-            found[key] = _value(loader, value_node, (*place, key), document)
-    return found
+            mapping[key] = _value(loader, value_node, (*place, key), document)
+    return mapping
 
 
 def _error_at(node: yaml.Node, what: str) -> yaml.MarkedYAMLError:

@@ -73,13 +73,13 @@ def keys() -> dict[str, dict[str, Any]]:
 
 
 def _keys(section: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
-    for name, found in section["properties"].items():
-        reference = found.get("$ref", "").rpartition("/")[2]
-        inner = schema()["$defs"].get(reference, found)
+    for name, spec in section["properties"].items():
+        reference = spec.get("$ref", "").rpartition("/")[2]
+        inner = schema()["$defs"].get(reference, spec)
         if "properties" in inner:
             yield from _keys(inner, f"{prefix}{name}.")
         else:
-            yield prefix + name, {**inner, **found}
+            yield prefix + name, {**inner, **spec}
 
 
 def variable(key: str) -> str:
@@ -140,8 +140,8 @@ def parse_config(
     except ValidationError as error:
         faults = faults_of(error, keys())
     if faults:
-        found = sorted((*_where(document, variables, place), what) for place, what in faults)
-        raise ConfigError("\n".join(f"{where}: {what}" for _, where, what in found))
+        located = sorted((*_where(document, variables, place), what) for place, what in faults)
+        raise ConfigError("\n".join(f"{where}: {what}" for _, where, what in located))
     return config
 
 
@@ -188,7 +188,10 @@ def _make_absolute(document: dict[str, Any], folder: Path) -> list[tuple[Place, 
             return str(folder)
 
     for key, spec in keys().items():
-        if "path" in {spec.get("format"), *(one.get("format") for one in spec.get("anyOf", ()))}:
+        if "path" in {
+            spec.get("format"),
+            *(alternative.get("format") for alternative in spec.get("anyOf", ())),
+        }:
             path = _get(document, key, spec.get("default"))
             if isinstance(path, str):
                 _put(document, key, absolute(key, path))
@@ -211,18 +214,18 @@ def _where(document: Document, variables: Mapping[Place, str], place: Place) -> 
 
 def faults_of(error: ValidationError, known: Iterable[str]) -> list[tuple[Place, str]]:
     """Convert pydantic errors to (path, message) pairs, suggesting ``known`` keys for typos."""
-    return [(one["loc"], _fault(one, known)) for one in error.errors()]
+    return [(detail["loc"], _fault(detail, known)) for detail in error.errors()]
 
 
-def _fault(one: Mapping[str, Any], known: Iterable[str]) -> str:
-    if one["type"] in _UNKNOWN:
-        return "unknown key" + _nearest(".".join(map(str, one["loc"])), known)
-    if one["type"] == "string_type" and isinstance(one["input"], list | dict):
+def _fault(detail: Mapping[str, Any], known: Iterable[str]) -> str:
+    if detail["type"] in _UNKNOWN:
+        return "unknown key" + _nearest(".".join(map(str, detail["loc"])), known)
+    if detail["type"] == "string_type" and isinstance(detail["input"], list | dict):
         return "must be a single value, not a list or mapping"
-    if one["type"] == "predicate_failed" and one["loc"][:2] == ("tls", "refused"):
+    if detail["type"] == "predicate_failed" and detail["loc"][:2] == ("tls", "refused"):
         return "expected a key ID from `replicator pki check FILE`, a cluster name or operator/NAME"
-    what: str = one["msg"].removeprefix("Value error, ")
-    return _MESSAGES.get(one["type"], what.replace("Input should", "must"))
+    what: str = detail["msg"].removeprefix("Value error, ")
+    return _MESSAGES.get(detail["type"], what.replace("Input should", "must"))
 
 
 def _nearest(word: str, known: Iterable[str]) -> str:

@@ -395,7 +395,9 @@ class Config(Section):
         if self.source.kind == "kubernetes":
             mode = "mcs"
         target = self.target.model_copy(update={"mode": self.target.mode or mode})
-        peers = tuple(p for p in self.peers if p.cluster != self.cluster or not self.lease.enabled)
+        peers = tuple(
+            peer for peer in self.peers if peer.cluster != self.cluster or not self.lease.enabled
+        )
         self._lists_itself = peers != self.peers
         region = self.region or self.cluster
         return self.model_copy(update={"region": region, "target": target, "peers": peers})

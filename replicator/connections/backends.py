@@ -45,8 +45,10 @@ def outlets(view: ServiceView, outputs: Iterable[Output]) -> Iterator[Outlet]:
             yield Outlet(output, view.key.name, joined.frontends if joined else ())
         elif output is Output.IMPORT:
             name = derived_name(view.key)
-            services = (one for one in view.owned if one["kind"] == "Service")
-            derived = next((one for one in services if one["metadata"]["name"] == name), {})
+            services = (manifest for manifest in view.owned if manifest["kind"] == "Service")
+            derived = next(
+                (manifest for manifest in services if manifest["metadata"]["name"] == name), {}
+            )
             yield Outlet(output, name, frontends_of(derived))
         else:
             yield Outlet(output, f"{view.key.name}:{output}")
@@ -60,27 +62,29 @@ def decide(view: ServiceView, output: Output, preview: Preview) -> Decided:
     """
     result, inputs, _ = preview
     offered = _offered(view, output, preview)
-    usable = {one for one in usable_backends(inputs, result) if one.address in offered}
-    found: Decided = {}
+    usable = {backend for backend in usable_backends(inputs, result) if backend.address in offered}
+    by_backend: Decided = {}
     for cluster, decided in verdicts(inputs, result, usable).items():
         for backend, verdict in decided.items():
-            found[backend] = cluster, Stay.IN_USE if backend.address in offered else verdict
-        for one in result.clusters[cluster].endpoints:
-            if any(backends_of(one)):
+            by_backend[backend] = cluster, Stay.IN_USE if backend.address in offered else verdict
+        for endpoint in result.clusters[cluster].endpoints:
+            if any(backends_of(endpoint)):
                 continue
-            if one.ready or one.address in offered:
-                found[Backend(one.address, _NO_PORT)] = cluster, Stay.IN_USE
+            if endpoint.ready or endpoint.address in offered:
+                by_backend[Backend(endpoint.address, _NO_PORT)] = cluster, Stay.IN_USE
             elif inputs.policy.keeps_connections:
-                found[Backend(one.address, _NO_PORT)] = cluster, Stay.EXEMPT
-    return found
+                by_backend[Backend(endpoint.address, _NO_PORT)] = cluster, Stay.EXEMPT
+    return by_backend
 
 
 def _offered(view: ServiceView, output: Output, preview: Preview) -> set[str]:
     """Return the addresses that an output's clients see as ready."""
     if output not in view.outputs:
         parts = preview.route.clusters.values()
-        return {one.address for part in parts for one in part.endpoints if one.ready}
-    written = set[str]().union(*(ready_addresses(s.manifest) for s in view.slices_of(output)))
+        return {endpoint.address for part in parts for endpoint in part.endpoints if endpoint.ready}
+    written = set[str]().union(
+        *(ready_addresses(written_slice.manifest) for written_slice in view.slices_of(output))
+    )
     if not moves_local_clients(view.local, output):
-        written.update(one.address for one in view.local.endpoints if one.ready)
+        written.update(endpoint.address for endpoint in view.local.endpoints if endpoint.ready)
     return written

@@ -110,7 +110,7 @@ class Census:
             self._wanted.set()
         if latest is None:
             return {"node_agents": True, "age_seconds": None, "items": [], "uncounted": []}
-        found = ConnectionCount(
+        counted = ConnectionCount(
             node_agents=True,
             age_seconds=age,
             items=_rows(latest.groups, cluster, service),
@@ -118,8 +118,8 @@ class Census:
             counts_direct=True,
         )
         if latest.excluded:
-            found["excluded_nodes"] = _sample(latest.excluded)
-        return found
+            counted["excluded_nodes"] = _sample(latest.excluded)
+        return counted
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -166,7 +166,7 @@ class Census:
         else:
             count.excluded = [node for node, why in silent.items() if why == EXCLUDED]
             silent = {node: why for node, why in silent.items() if why != EXCLUDED}
-            incomplete = {node: _NO_DIRECT for node, one in reports.items() if not one.direct}
+            incomplete = {node: _NO_DIRECT for node, report in reports.items() if not report.direct}
             count.uncounted += _by_reason(silent | incomplete)
             self._dispatcher.spare(self._nodes.agents)
             self._coverage.update(reports, silent, began)

@@ -81,13 +81,13 @@ class Coverage:
         }
         before, self._kept_since, self._kept = self._kept_since, {}, {}
         for node, report in reports.items():
-            for one in report.kept:
-                if one.reason not in _FAULTS:
+            for kept in report.kept:
+                if kept.reason not in _FAULTS:
                     continue
-                refusal = _Refusal(one.cluster, one.reason)
+                refusal = _Refusal(kept.cluster, kept.reason)
                 since = self._kept_since[node, refusal] = before.get((node, refusal), now)
                 if now - since >= _KEPT_SECONDS:
-                    self._kept.setdefault(refusal, Counter())[node] += one.connections
+                    self._kept.setdefault(refusal, Counter())[node] += kept.connections
 
     def problems(self) -> Iterator[Problem]:
         """Report uncovered nodes, and connections that stay open against an order."""

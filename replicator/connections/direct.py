@@ -45,13 +45,13 @@ def closable(
             keep_silent[port] |= addresses - closes_silent[port]
             keep_working[port] |= addresses - closes_working[port]
         begun += due
-    found = {}
+    addresses_by_target = {}
     for _, order in sorted(begun, key=_precedence):
         target = order.target
         taken = keep_silent if target.outage else keep_working
-        found[target] = order.addresses - taken[target.port] - taken[ANY_PORT]
+        addresses_by_target[target] = order.addresses - taken[target.port] - taken[ANY_PORT]
         taken[target.port] |= order.addresses
-    return found
+    return addresses_by_target
 
 
 def _precedence(entry: Scheduled) -> tuple[bool, int, bool, Target]:
@@ -60,7 +60,7 @@ def _precedence(entry: Scheduled) -> tuple[bool, int, bool, Target]:
 
 
 def _sockets(orders: Iterable[Order]) -> defaultdict[int, set[str]]:
-    found = defaultdict[int, set[str]](set)
+    addresses_by_port = defaultdict[int, set[str]](set)
     for order in orders:
-        found[order.target.port] |= order.addresses
-    return found
+        addresses_by_port[order.target.port] |= order.addresses
+    return addresses_by_port

@@ -80,7 +80,7 @@ class Dispatcher:
         """Whether node agents have orders, other than those of a long outage."""
         targets = (order.target for order in self._written[0]) if self._written else ()
         recent_ns = self._clock.wall_ns() - ORDER_NS
-        return any(not one.outage or one.since_ns > recent_ns for one in targets)
+        return any(not target.outage or target.since_ns > recent_ns for target in targets)
 
     def rewrite(self) -> None:
         """Write the ConfigMap again, because something may have replaced it."""
@@ -200,8 +200,8 @@ class Dispatcher:
             return orders.encode_fitting(document._replace(orders=tuple(kept)))
 
         salvage = self._router.defects.salvage
-        found = salvage("encoding closing orders", without, ledger.services, self.rewrite)
-        return found or orders.encode_fitting(document._replace(orders=()))
+        salvaged = salvage("encoding closing orders", without, ledger.services, self.rewrite)
+        return salvaged or orders.encode_fitting(document._replace(orders=()))
 
     def problems(self) -> list[Problem]:
         """Report orders that do not reach the node agents."""

@@ -115,7 +115,7 @@ class Ledger:
         """Decide again for one service, from its route and slices; return its backend count."""
         view, before = self._router.read(key), self._states.pop(key, {})
         outputs = list(outlets(view, self._router.outputs(view)))
-        previews = {one.service: self._router.preview(view, one.output) for one in outputs}
+        previews = {outlet.service: self._router.preview(view, outlet.output) for outlet in outputs}
         self._follow_weights(key, previews)
         kept: dict[int, set[str]] = {}
         for state in before.values():
@@ -133,7 +133,9 @@ class Ledger:
             displaced = reweighting.displaced(weights, previews[service].route)
             for address, port in _kept(decided, displaced, view.cluster):
                 kept.setdefault(port, set()).add(address)
-            closings = {b: one for b, one in decided.items() if isinstance(one[1], Closing)}
+            closings = {
+                b: decision for b, decision in decided.items() if isinstance(decision[1], Closing)
+            }
             if not closings:
                 continue
             state = before.get(service) or _State(set(decided), moves)
@@ -141,7 +143,7 @@ class Ledger:
             state.used &= decided.keys()
             state.used.update(b for b, (_, verdict) in decided.items() if verdict is Stay.IN_USE)
             state.displaced = displaced
-            state.unused = {one.address for one in closings.keys() - state.used}
+            state.unused = {backend.address for backend in closings.keys() - state.used}
             state.start_delays(closings, restored, wall_ns)
             self._order(view, service, state, closings, frontends, wall_ns)
         if kept != self._kept.pop(key, {}) or before or key in self or key in self._unreviewed:
@@ -166,7 +168,7 @@ class Ledger:
         self._unreviewed.add(key)
         with Guard():
             for endpoints in self._router.inventory.others.view(key).values():
-                kept.update(one.address for one in endpoints)
+                kept.update(endpoint.address for endpoint in endpoints)
             self._unreviewed.discard(key)
         with Guard():
             for manifest in self._router.inventory.owned(key):
@@ -233,7 +235,11 @@ class Ledger:
             earliest = min(former.get(target, wall_ns), wall_ns)
             due = max(target.since_ns + int(after * 1e9), earliest)
             port_key = target.port_name, target.protocol
-            own = tuple((f.address, f.port) for f in frontends if (f.name, f.protocol) == port_key)
+            own = tuple(
+                (frontend.address, frontend.port)
+                for frontend in frontends
+                if (frontend.name, frontend.protocol) == port_key
+            )
             order = Order(target, own, frozenset(addresses), self._direct(target, addresses, state))
             if own or order.direct:
                 state.orders.append((due, order))
@@ -244,19 +250,21 @@ class Ledger:
             return frozenset()
         if target.outage:
             return frozenset(addresses)
-        return frozenset(one for one in addresses if state.moves.has_left(one, target.cluster))
+        return frozenset(
+            address for address in addresses if state.moves.has_left(address, target.cluster)
+        )
 
     def due(self, wall_ns: int) -> list[Order]:
         """Return the orders that node agents should have now, the widest outages first."""
-        found = [
+        due_orders = [
             order
             for states in self._states.values()
             for state in states.values()
             for due, order in state.orders
             if due <= wall_ns and not _has_ended(order, due, wall_ns)
         ]
-        if self._last_due is None or self._last_due[0] != found:
-            self._last_due = found, _ranked(self._with_direct(found, wall_ns))
+        if self._last_due is None or self._last_due[0] != due_orders:
+            self._last_due = due_orders, _ranked(self._with_direct(due_orders, wall_ns))
         return self._last_due[1]
 
     def _with_direct(self, orders: list[Order], wall_ns: int) -> Iterator[Order]:
@@ -265,9 +273,9 @@ class Ledger:
         if orders and not self._unreviewed:
             by_output = (
                 [
-                    (due, Order(one.target, (), one.direct))
-                    for due, one in state.orders
-                    if one.direct
+                    (due, Order(order.target, (), order.direct))
+                    for due, order in state.orders
+                    if order.direct
                 ]
                 for states in self._states.values()
                 for state in states.values()
@@ -289,7 +297,9 @@ class Ledger:
             return _SUSPENDED
         states = [state for key in keys for state in self._states.get(key, {}).values()]
         for state in states:
-            if address in state.displaced and all(one.address != address for one in state.since):
+            if address in state.displaced and all(
+                backend.address != address for backend in state.since
+            ):
                 return _DISPLACED
         ended = [
             _has_ended(order, due, wall_ns)
@@ -299,7 +309,9 @@ class Ledger:
         ]
         if ended:
             return _EXPIRED if all(ended) else ""
-        if is_direct and any(one.address == address for state in states for one in state.since):
+        if is_direct and any(
+            backend.address == address for state in states for backend in state.since
+        ):
             return _NOT_MOVED
         return _UNUSED if any(address in state.unused for state in states) else ""
 

@@ -37,7 +37,9 @@ class Moves:
                 self.routed[address] = None
             elif address in before and ((end := before[address]) is None or wall_ns < end):
                 self.routed.setdefault(address, end)
-        drained = frozenset([name for name, one in inputs.conditions.items() if one.drained])
+        drained = frozenset(
+            [name for name, condition in inputs.conditions.items() if condition.drained]
+        )
         self.drained, self.newly_drained = drained, drained - self.drained
 
     def restore(self, address: str, cluster: str) -> None:

@@ -77,22 +77,22 @@ class NodeViews:
     @property
     def working(self) -> list[Sampled]:
         """The sampled endpoints that are not known to be dead."""
-        return [one for one in self.sample if one.socket not in self._dead]
+        return [sampled for sampled in self.sample if sampled.socket not in self._dead]
 
     @property
     def named(self) -> dict[str, _Failures]:
         """The nodes that cannot reach the cluster."""
-        return {node: one for node, one in self._failures.items() if one.named}
+        return {node: failure for node, failure in self._failures.items() if failure.named}
 
     @property
     def has_suspects(self) -> bool:
         """Whether a node has failed, but not often enough to be named."""
-        return any(not one.named for one in self._failures.values())
+        return any(not failure.named for failure in self._failures.values())
 
     def resample(self, sample: Sequence[Sampled]) -> None:
         """Give each of these endpoints a turn."""
         self.sample, self._untried = list(sample), list(sample)
-        self._dead &= {one.socket for one in sample}
+        self._dead &= {sampled.socket for sampled in sample}
 
     def take(self) -> Sampled:
         """Return the endpoint of the next round."""
@@ -103,25 +103,27 @@ class NodeViews:
     ) -> None:
         """Take the result of each node, which is None if the node did not try."""
         reaching = {node for node in results if results[node] is Result.ACCEPTED}
-        failed = {node: _SYMPTOMS[one] for node, one in results.items() if one in _SYMPTOMS}
-        for one in self._failures.values():
-            one.idle_rounds += 1
+        failed = {
+            node: _SYMPTOMS[result] for node, result in results.items() if result in _SYMPTOMS
+        }
+        for failure in self._failures.values():
+            failure.idle_rounds += 1
         if reaching:
             self.reaching = len(reaching)
             self._dead.discard(endpoint)
             for node, symptom in failed.items():
-                one = self._failures.setdefault(node, _Failures(wall_ns))
-                one.count, one.idle_rounds = one.count + 1, 0
-                one.latest = f"connects to {endpoint[0]} port {endpoint[1]} {symptom}"
-                one.endpoints.add(endpoint)
+                failure = self._failures.setdefault(node, _Failures(wall_ns))
+                failure.count, failure.idle_rounds = failure.count + 1, 0
+                failure.latest = f"connects to {endpoint[0]} port {endpoint[1]} {symptom}"
+                failure.endpoints.add(endpoint)
         elif failed:
             self._dead.add(endpoint)
         needed = _FAILURES_WITH_LOSS if lossy else _FAILURES
-        working = {one.socket for one in self.working}
-        for node, one in list(self._failures.items()):
-            one.endpoints &= working
-            one.named |= one.count >= needed and one.endpoints == working
-            lapsed = node not in results or not working or one.idle_rounds > _LAPSE_ROUNDS
+        working = {sampled.socket for sampled in self.working}
+        for node, failure in list(self._failures.items()):
+            failure.endpoints &= working
+            failure.named |= failure.count >= needed and failure.endpoints == working
+            lapsed = node not in results or not working or failure.idle_rounds > _LAPSE_ROUNDS
             if lapsed or node in reaching:
                 del self._failures[node]
 
@@ -134,7 +136,7 @@ def problems(views: Mapping[Path, NodeViews]) -> Iterator[Problem]:
             groups.setdefault(nodes, []).append(path)
     for nodes, paths in groups.items():
         failures = [views[path].named[node] for path in paths for node in nodes]
-        since = moment(min(one.since_ns for one in failures))
+        since = moment(min(failure.since_ns for failure in failures))
         others = plural(views[paths[0]].reaching, "other node")
         message = (
             f"{named_nodes(nodes)} cannot reach {_clusters(paths, views)}, unlike {others}: "

@@ -86,14 +86,14 @@ class NodeAgents:
                 silent[node] = address
                 return
             async with slots:
-                found = await self._fetch(http, address, query)
-            if isinstance(found, str):
-                silent[node] = found
+                answer = await self._fetch(http, address, query)
+            if isinstance(answer, str):
+                silent[node] = answer
             else:
-                take(node, found)
+                take(node, answer)
 
         async with _session(token) as http:
-            await asyncio.gather(*(ask_one(*one) for one in self._addresses.items()))
+            await asyncio.gather(*(ask_one(*agent) for agent in self._addresses.items()))
         return silent
 
     async def connect(
@@ -103,7 +103,11 @@ class NodeAgents:
 
         The result is None for a node that did not try.
         """
-        agents = {n: one for n, one in self._addresses.items() if isinstance(one, TcpAddress)}
+        agents = {
+            node: address
+            for node, address in self._addresses.items()
+            if isinstance(address, TcpAddress)
+        }
         results: dict[str, Result | None] = dict.fromkeys(self._addresses)
 
         async def ask_one(turn: int, node: str) -> None:
@@ -129,31 +133,31 @@ class NodeAgents:
         pod_spec: Manifest = {}
         missing = _NO_POD
         try:
-            async for one in self._labelled("/apis/apps/v1", "daemonsets"):
-                pod_spec = one["spec"]["template"]["spec"]
+            async for daemon_set in self._labelled("/apis/apps/v1", "daemonsets"):
+                pod_spec = daemon_set["spec"]["template"]["spec"]
         except ClusterError as error:  # The chart of release 1.3 does not permit this list.
             missing += f", and the agent cannot read the DaemonSet's placement: {error.message}"
         brief = not placement.depends_on_taints(pod_spec)
-        found: dict[str, TcpAddress | str] = {
-            one["metadata"]["name"]: EXCLUDED if placement.excludes(pod_spec, one) else missing
-            async for one in self._cluster.list_objects("/api/v1/nodes", metadata_only=brief)
+        addresses: dict[str, TcpAddress | str] = {
+            node["metadata"]["name"]: EXCLUDED if placement.excludes(pod_spec, node) else missing
+            async for node in self._cluster.list_objects("/api/v1/nodes", metadata_only=brief)
         }
         async for pod in self._labelled("/api/v1", "pods"):
             node = pod["spec"].get("nodeName")
-            if node in found and (address := _address_of(pod)):
-                found[node] = address
-        if all(one == EXCLUDED for one in found.values()):
-            return dict.fromkeys(found, _ALL_EXCLUDED)
-        return found
+            if node in addresses and (address := _address_of(pod)):
+                addresses[node] = address
+        if all(listed == EXCLUDED for listed in addresses.values()):
+            return dict.fromkeys(addresses, _ALL_EXCLUDED)
+        return addresses
 
     async def _list_agents(self) -> frozenset[str]:
         """Return the addresses that only agents use. A finished pod's may have been reassigned."""
-        found, path = set[str](), f"/api/v1/namespaces/{self._namespace}/pods"
+        addresses, path = set[str](), f"/api/v1/namespaces/{self._namespace}/pods"
         async for pod in self._cluster.list_objects(path, _AGENTS):
             status = pod.get("status") or {}
             if status.get("phase") in {"Pending", "Running"} and not pod["spec"].get("hostNetwork"):
-                found.update(one["ip"] for one in status.get("podIPs") or ())
-        return frozenset(found)
+                addresses.update(pod_ip["ip"] for pod_ip in status.get("podIPs") or ())
+        return frozenset(addresses)
 
     def _labelled(self, api: str, resource: str) -> AsyncIterator[Manifest]:
         path = f"{api}/namespaces/{self._namespace}/{resource}"
@@ -176,15 +180,15 @@ class NodeAgents:
                     return f"its node agent responds with HTTP {response.status}"
                 if (response.content_length or inf) > _MAX_REPORT_BYTES:
                     return "the report of its node agent is too large"
-                found = self._parser.validate_json(await response.read())
+                node_report = self._parser.validate_json(await response.read())
         except (aiohttp.ClientError, OSError):
             return f"the agent cannot reach its node agent on port {address.port}"
         except ValueError:
             return "the report of its node agent is invalid"
-        return found.obstacle or self._skew(found) or found
+        return node_report.obstacle or self._skew(node_report) or node_report
 
-    def _skew(self, found: Report) -> str:
-        seconds = abs(found.wall_ns - self._clock.wall_ns()) / 1e9
+    def _skew(self, node_report: Report) -> str:
+        seconds = abs(node_report.wall_ns - self._clock.wall_ns()) / 1e9
         if seconds <= _MAX_SKEW_SECONDS:
             return ""
         return f"its clock differs from the agent's by {spoken(seconds)}"
@@ -196,7 +200,9 @@ def _session(token: bytes) -> aiohttp.ClientSession:
 
 def _address_of(pod: Mapping[str, Manifest]) -> TcpAddress | None:
     status = pod.get("status") or {}
-    ports = [port for one in pod["spec"]["containers"] for port in one.get("ports") or ()]
+    ports = [
+        port for container in pod["spec"]["containers"] for port in container.get("ports") or ()
+    ]
     numbers = [port["containerPort"] for port in ports if port.get("name") == "health"]
     if status.get("phase") != "Running" or not status.get("podIP") or not numbers:
         return None

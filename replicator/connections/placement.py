@@ -28,7 +28,7 @@ def excludes(pod_spec: Manifest, node: Manifest) -> bool:
     if required and not any(_selects(term, node) for term in required["nodeSelectorTerms"]):
         return True
     return any(
-        not any(_tolerates(one, taint) for one in pod_spec.get("tolerations") or ())
+        not any(_tolerates(toleration, taint) for toleration in pod_spec.get("tolerations") or ())
         for taint in (node.get("spec") or {}).get("taints") or ()
         if taint["effect"] != "PreferNoSchedule" and not taint["key"].startswith(_CONDITION_TAINTS)
     )
@@ -37,8 +37,8 @@ def excludes(pod_spec: Manifest, node: Manifest) -> bool:
 def _selects(term: Manifest, node: Manifest) -> bool:
     labels = node["metadata"].get("labels") or {}
     fields = {"metadata.name": node["metadata"]["name"]}
-    results = [_holds(one, labels) for one in term.get("matchExpressions") or ()]
-    results += [_holds(one, fields) for one in term.get("matchFields") or ()]
+    results = [_holds(requirement, labels) for requirement in term.get("matchExpressions") or ()]
+    results += [_holds(requirement, fields) for requirement in term.get("matchFields") or ()]
     return bool(results) and all(results)
 
 
@@ -69,7 +69,7 @@ def _tolerates(toleration: Manifest, taint: Manifest) -> bool:
     if any(toleration.get(part) not in {None, "", taint[part]} for part in ("key", "effect")):
         return False
     operator = toleration.get("operator")
-    value, bound = (str(one.get("value", "")) for one in (taint, toleration))
+    value, bound = (str(side.get("value", "")) for side in (taint, toleration))
     if operator in {"Gt", "Lt"}:
         return _compares(value, operator, bound)
     return value == bound or operator == "Exists"

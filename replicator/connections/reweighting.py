@@ -25,22 +25,26 @@ def follow(before: Mapping[str, Weight] | None, inputs: Inputs, route: Route) ->
     """Return the weights below 100 by cluster. If ``before`` is None, all count as unchanged."""
     if inputs.policy.close_after is None:
         return {}
-    found = dict(before or {})
+    weights = dict(before or {})
     for name, part in route.clusters.items():
         percent = inputs.conditions.get(name, HEALTHY).weight
-        last = Weight(percent) if before is None else found.pop(name, Weight())
+        last = Weight(percent) if before is None else weights.pop(name, Weight())
         if percent < FULL_WEIGHT:
-            off = frozenset(one.address for one in part.endpoints if not one.ready)
-            found[name] = Weight(percent, off if percent < last.percent else off & last.shed)
-    return found
+            off = frozenset(endpoint.address for endpoint in part.endpoints if not endpoint.ready)
+            weights[name] = Weight(percent, off if percent < last.percent else off & last.shed)
+    return weights
 
 
 def displaced(weights: Mapping[str, Weight], route: Route) -> set[str]:
     """Return the addresses that are off only because their cluster's share lies on other pods."""
-    found: set[str] = set()
+    addresses: set[str] = set()
     for name in weights.keys() & route.clusters.keys():
         endpoints = route.clusters[name].endpoints
-        in_use = {(one.family, one.ports) for one in endpoints if one.ready}
-        off = {e.address for e in endpoints if not e.ready and (e.family, e.ports) in in_use}
-        found |= off - weights[name].shed
-    return found
+        in_use = {(endpoint.family, endpoint.ports) for endpoint in endpoints if endpoint.ready}
+        off = {
+            endpoint.address
+            for endpoint in endpoints
+            if not endpoint.ready and (endpoint.family, endpoint.ports) in in_use
+        }
+        addresses |= off - weights[name].shed
+    return addresses

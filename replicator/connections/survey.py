@@ -74,7 +74,7 @@ class Survey:
         if self._dispatcher.nodes <= 1:
             self._views.clear()
         path = await self._next_path() if self._dispatcher.nodes > 1 else None
-        listed = {one.socket for views in self._views.values() for one in views.sample}
+        listed = {sampled.socket for views in self._views.values() for sampled in views.sample}
         if self._dispatcher.permit(listed):
             await self._clock.sleep(_DELIVERY_SECONDS)
         if path is None:
@@ -106,7 +106,9 @@ class Survey:
             if (path := self._turns.popleft()) not in self._starts:
                 continue
             views = self._views.get(path) or NodeViews()
-            if views.exhausted or not all(self._is_probeable(path, one) for one in views.sample):
+            if views.exhausted or not all(
+                self._is_probeable(path, sampled) for sampled in views.sample
+            ):
                 views.resample(await self._sample(path, views))
             if views.sample:
                 self._views[path] = views
@@ -116,7 +118,7 @@ class Survey:
 
     async def _sample(self, path: Path, views: NodeViews) -> list[Sampled]:
         """Keep the endpoints that work, and add those that differ most from them."""
-        sample = [one for one in views.working if self._is_probeable(path, one)]
+        sample = [sampled for sampled in views.working if self._is_probeable(path, sampled)]
         if len(sample) == SAMPLE_SIZE or (sample and views.has_suspects):
             return sample
         candidates, verdicts = await self._candidates(path), self._found(path).verdicts
@@ -124,19 +126,23 @@ class Survey:
         nodes = {scope.node for scope in verdicts if scope.kind == "node"}
         parts = {(scope.service, scope.address) for scope in verdicts}
 
-        def drawbacks(one: Sampled) -> tuple[bool, ...]:
-            fails = {(one.service, ""), (one.service, one.socket[0])} & parts
+        def drawbacks(candidate: Sampled) -> tuple[bool, ...]:
+            fails = {(candidate.service, ""), (candidate.service, candidate.socket[0])} & parts
             return (
-                bool(fails) or one.zone in zones or one.node in nodes,
-                any(one.service == other.service for other in sample),
-                any(one.zone == other.zone for other in sample),
-                any(one.node == other.node for other in sample),
-                any(one.socket[0] == other.socket[0] for other in sample),
+                bool(fails) or candidate.zone in zones or candidate.node in nodes,
+                any(candidate.service == other.service for other in sample),
+                any(candidate.zone == other.zone for other in sample),
+                any(candidate.node == other.node for other in sample),
+                any(candidate.socket[0] == other.socket[0] for other in sample),
             )
 
         while len(sample) < SAMPLE_SIZE:
-            taken = {one.socket for one in sample}
-            if not (candidates := [one for one in candidates if one.socket not in taken]):
+            taken = {sampled.socket for sampled in sample}
+            if not (
+                candidates := [
+                    candidate for candidate in candidates if candidate.socket not in taken
+                ]
+            ):
                 break
             sample.append(min(candidates, key=drawbacks))
         return sample
@@ -146,24 +152,26 @@ class Survey:
         start = self._starts[path]
         keys = deque(sorted(self._probes.targets.services_of(path.cluster)))
         keys.rotate(-start)
-        found: list[Sampled] = []
+        candidates: list[Sampled] = []
         for number, key in enumerate(islice(keys, _SERVICES), 1):
             endpoints = deque(self._endpoints(path, key))
             endpoints.rotate(-start)
-            found += islice(endpoints, _PER_SERVICE)
+            candidates += islice(endpoints, _PER_SERVICE)
             if number % _BATCH == 0:
                 await give_way()
-                if found:
+                if candidates:
                     break
-        self._starts[path] += 1 if found else _SERVICES
-        return found
+        self._starts[path] += 1 if candidates else _SERVICES
+        return candidates
 
     def _endpoints(self, path: Path, key: ServiceKey) -> Iterator[Sampled]:
-        for one in self._probes.targets.probeable(path.cluster, key):
+        for endpoint in self._probes.targets.probeable(path.cluster, key):
             for port in (
-                probed_numbers(one.ports) if one.ready and one.family == path.family else ()
+                probed_numbers(endpoint.ports)
+                if endpoint.ready and endpoint.family == path.family
+                else ()
             ):
-                yield Sampled((one.address, port), key, one.zone, one.node)
+                yield Sampled((endpoint.address, port), key, endpoint.zone, endpoint.node)
 
     def _is_probeable(self, path: Path, endpoint: Sampled) -> bool:
         return endpoint in self._endpoints(path, endpoint.service)

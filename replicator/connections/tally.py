@@ -63,8 +63,10 @@ class _Listed(NamedTuple):
         return self.endpoint.node is not None and self.endpoint.pod is None
 
     def has_port(self, port: int) -> bool:
-        ports = [one for one in self.endpoint.ports or () if one.port]
-        return not ports or any((one.port, one.protocol) == (port, "TCP") for one in ports)
+        ports = [declared for declared in self.endpoint.ports or () if declared.port]
+        return not ports or any(
+            (declared.port, declared.protocol) == (port, "TCP") for declared in ports
+        )
 
 
 class _Decided(NamedTuple):
@@ -101,9 +103,9 @@ class Tally:
         """Learn the frontends and endpoints of a service. This must precede :meth:`add`."""
         view = self._router.inventory.read(key)
         for output, name, frontends in outlets(view, self._router.outputs(view)):
-            for one in frontends:
-                if one.protocol == "TCP":
-                    self._owners[one.address, one.port] = key, output
+            for frontend in frontends:
+                if frontend.protocol == "TCP":
+                    self._owners[frontend.address, frontend.port] = key, output
             for cluster, endpoints in view.endpoints(output).items():
                 for endpoint in endpoints:
                     listed = _Listed(key, output, name, cluster, endpoint)
@@ -112,26 +114,31 @@ class Tally:
     def add(self, report: Report) -> None:
         """Add the connections of one node that lead to the Services and endpoints that we route."""
         returned = {
-            (one.namespace, one.service, one.cluster)
-            for one in report.kept
-            if one.reason == CLIENTS_RETURN
+            (kept.namespace, kept.service, kept.cluster)
+            for kept in report.kept
+            if kept.reason == CLIENTS_RETURN
         }
-        for one in report.open:
-            frontend, backend = (one.address, one.port), (one.backend, one.backend_port)
+        for connection in report.open:
+            frontend, backend = (
+                (connection.address, connection.port),
+                (connection.backend, connection.backend_port),
+            )
             owner = self._owners.get(frontend)
-            if owner is None and one.on_node:
-                owner = self._owners.get(("", one.port))
-            listed = self._listed.get(one.backend, ())
+            if owner is None and connection.on_node:
+                owner = self._owners.get(("", connection.port))
+            listed = self._listed.get(connection.backend, ())
             if frontend == backend:
-                names = ((each.key.namespace, each.name, each.cluster) for each in listed)
+                names = (
+                    (listing.key.namespace, listing.name, listing.cluster) for listing in listed
+                )
                 stay = _RETURNED if returned and not returned.isdisjoint(names) else ""
                 if listed:
-                    self._unowned[backend, stay] += one.connections
+                    self._unowned[backend, stay] += connection.connections
             elif owner is not None:
-                self._owned[*owner, backend] += one.connections
+                self._owned[*owner, backend] += connection.connections
             # Other clusters' clients reach local pods through the node ports of other Services.
-            elif any(each.cluster != self._router.local_cluster for each in listed):
-                self._unowned[backend, _OTHER_ADDRESS] += one.connections
+            elif any(listing.cluster != self._router.local_cluster for listing in listed):
+                self._unowned[backend, _OTHER_ADDRESS] += connection.connections
 
     def groups(self) -> Iterator[tuple[Group, int]]:
         """Yield the connections of each backend with their group. A group can repeat."""
@@ -142,7 +149,7 @@ class Tally:
             ):
                 yield group, number
         for (backend, stay), number in self._unowned.items():
-            key = min(one.key for one in self._listed[backend[0]])
+            key = min(listing.key for listing in self._listed[backend[0]])
             if group := self.attempt(key, partial(self._group_of_unowned, backend, stay), task):
                 yield group, number
 
@@ -156,30 +163,30 @@ class Tally:
 
     def _group_of_unowned(self, backend: Socket, stay: str) -> Group | None:
         address, port = backend
-        with_address = sorted(self._listed[address], key=lambda one: one.key)
-        with_port = [one for one in with_address if one.has_port(port)]
+        with_address = sorted(self._listed[address], key=lambda listing: listing.key)
+        with_port = [listing for listing in with_address if listing.has_port(port)]
         first = (with_port or with_address)[0]
-        keys = frozenset(one.key for one in with_port or with_address)
+        keys = frozenset(listing.key for listing in with_port or with_address)
         is_local = first.cluster == self._router.local_cluster
 
-        def group(one: _Listed, why: str, *, awaited: bool = True) -> Group:
-            return Group(one.key, one.cluster, why, keys - {one.key}, awaited)
+        def group(listing: _Listed, why: str, *, awaited: bool = True) -> Group:
+            return Group(listing.key, listing.cluster, why, keys - {listing.key}, awaited)
 
         if not with_port:
-            is_unrelated = is_local or any(one.is_node for one in with_address)
+            is_unrelated = is_local or any(listing.is_node for listing in with_address)
             return None if is_unrelated else group(first, _UNLISTED_PORT, awaited=False)
         if stay == _OTHER_ADDRESS:
             return group(first, stay)
-        decisions = [(one, self._decide(one.key, one.output)) for one in with_port]
-        for one, decided in decisions:
-            if one.endpoint.hostname in decided.members.get(one.cluster, ()):
-                return group(one, _MEMBER, awaited=False)
+        decisions = [(listing, self._decide(listing.key, listing.output)) for listing in with_port]
+        for listing, decided in decisions:
+            if listing.endpoint.hostname in decided.members.get(listing.cluster, ()):
+                return group(listing, _MEMBER, awaited=False)
         closed = False
-        for one, decided in decisions:
+        for listing, decided in decisions:
             any_port = decided.backends.get((address, ANY_PORT), ("", None))
             _, verdict = decided.backends.get(backend, any_port)
             if isinstance(verdict, Stay):
-                return group(one, verdict.value)
+                return group(listing, verdict.value)
             closed |= verdict is not None
         if is_local or not closed:
             return group(first, _LOCAL if is_local else _UNLISTED_PORT)

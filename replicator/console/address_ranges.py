@@ -41,20 +41,22 @@ def read_ranges(context: str | None) -> AddressRanges:
     unread: list[str] = []
     nodes, pods = _list(context, _NODES, unread), _list(context, _PODS, unread)
     specs = [node.get("spec", {}) for node in nodes]
-    declared = networks(c for one in specs for c in one.get("podCIDRs") or [one.get("podCIDR")])
+    declared = networks(
+        cidr for spec in specs for cidr in spec.get("podCIDRs") or [spec.get("podCIDR")]
+    )
     addresses = networks(address for pod in pods for address in _pod_addresses(pod))
-    outside = [one for one in addresses if not any(map(one.overlaps, declared))]
+    outside = [address for address in addresses if not any(map(address.overlaps, declared))]
     # A CNI with its own IPAM leaves most pods outside; one stray pod does not show that.
     ignored = {
         version
         for version in (4, 6)
-        if 2 * sum(one.version == version for one in outside)
-        > sum(one.version == version for one in addresses)
+        if 2 * sum(address.version == version for address in outside)
+        > sum(address.version == version for address in addresses)
     }
-    estimated = {*outside, *(one for one in addresses if one.version in ignored)}
+    estimated = {*outside, *(address for address in addresses if address.version in ignored)}
     return AddressRanges(
-        [str(one) for one in declared if one.version not in ignored],
-        sorted({str(one.supernet(_BLOCK_BITS)) for one in estimated}),
+        [str(network) for network in declared if network.version not in ignored],
+        sorted({str(network.supernet(_BLOCK_BITS)) for network in estimated}),
         [address for node in nodes for address in _node_addresses(node, "InternalIP")],
         [address for node in nodes for address in _node_addresses(node, "ExternalIP")],
         unread,
@@ -76,37 +78,39 @@ def _pod_addresses(pod: Json) -> list[str]:
     status = pod.get("status", {})
     if pod.get("spec", {}).get("hostNetwork") or status.get("phase") in {"Succeeded", "Failed"}:
         return []
-    return [one.get("ip") for one in status.get("podIPs") or [{"ip": status.get("podIP")}]]
+    return [pod_ip.get("ip") for pod_ip in status.get("podIPs") or [{"ip": status.get("podIP")}]]
 
 
 def _node_addresses(node: Json, kind: str) -> list[str]:
     annotations = node.get("metadata", {}).get("annotations") or {}
     override = networks(annotations.get(_ADDRESS_ANNOTATION, "").split(","))
     listed = node.get("status", {}).get("addresses") or ()
-    own = networks(one.get("address") for one in listed if one.get("type") == kind)
-    families = {one.version for one in override}
-    found = [*override, *(one for one in own if one.version not in families)]
-    return [str(one.network_address) for one in found]
+    own = networks(address.get("address") for address in listed if address.get("type") == kind)
+    families = {network.version for network in override}
+    chosen = [*override, *(network for network in own if network.version not in families)]
+    return [str(network.network_address) for network in chosen]
 
 
 def networks(texts: Iterable[str | None]) -> list[Network]:
     """Parse CIDRs and addresses, leaving out empty and invalid ones."""
-    found = []
+    parsed = []
     for text in texts:
         with suppress(ValueError):
-            found.append(ip_network((text or "").strip(), strict=False))
-    return found
+            parsed.append(ip_network((text or "").strip(), strict=False))
+    return parsed
 
 
 def overlaps(ours: Iterable[str], theirs: Iterable[str]) -> Iterator[str]:
     """Yield the addresses and CIDRs that both lists cover."""
-    sides = [(one, 0) for one in networks(ours)] + [(one, 1) for one in networks(theirs)]
+    sides = [(network, 0) for network in networks(ours)] + [
+        (network, 1) for network in networks(theirs)
+    ]
     sides.sort(key=lambda pair: (pair[0].version, int(pair[0][0]), pair[0].prefixlen))
     # CIDRs nest or are disjoint, so only the widest open range of each side matters.
     widest: list[Network | None] = [None, None]
-    for one, side in sides:
+    for network, side in sides:
         same, other = widest[side], widest[1 - side]
-        if other is not None and other.overlaps(one):
-            yield str(one if one.num_addresses > 1 else one.network_address)
-        if same is None or not same.overlaps(one):
-            widest[side] = one
+        if other is not None and other.overlaps(network):
+            yield str(network if network.num_addresses > 1 else network.network_address)
+        if same is None or not same.overlaps(network):
+            widest[side] = network

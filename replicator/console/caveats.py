@@ -76,7 +76,7 @@ def _avoided(routing: Json, clusters: Collection[str]) -> Iterator[str]:
         state = c.path_state(path)
         if path["cluster"] in reasons and state not in {"reachable", "unverified"}:
             reasons[path["cluster"]].add(state)
-    for name, found in sorted(reasons.items()):
-        if found:
-            avoids = f"routing may avoid endpoints in {name} ({', '.join(sorted(found))})"
+    for name, cluster_reasons in sorted(reasons.items()):
+        if cluster_reasons:
+            avoids = f"routing may avoid endpoints in {name} ({', '.join(sorted(cluster_reasons))})"
             yield f"{avoids}; {_AS_PUBLISHED}, and `replicator explain` what clients get"

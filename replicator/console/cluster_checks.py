@@ -78,8 +78,8 @@ def check_addresses(
 
 def _get(context: str | None, *arguments: str) -> list[Json]:
     text = kubectl(context, "get", *arguments, "--ignore-not-found", "--output=json", _TIMEOUT)
-    found = json.loads(text or '{"items": []}')
-    return list(found.get("items", [found]))
+    answer = json.loads(text or '{"items": []}')
+    return list(answer.get("items", [answer]))
 
 
 def _check_crds(crds: dict[str, Json]) -> Iterator[Finding]:
@@ -91,7 +91,11 @@ def _check_crds(crds: dict[str, Json]) -> Iterator[Finding]:
             cure += f"run `kubectl create --filename deploy/chart/files/crds{file}` in this cluster"
             yield Finding("crd_missing", f"CRD {name} is not installed", cure)
             continue
-        served = {one["name"]: one for one in crds[name]["spec"]["versions"] if one["served"]}
+        served = {
+            version["name"]: version
+            for version in crds[name]["spec"]["versions"]
+            if version["served"]
+        }
         if "v1beta1" not in served:
             message = f"CRD {name} serves {', '.join(served) or 'no version'} but not v1beta1"
             yield Finding("crd_outdated", message, _UPGRADE)
@@ -101,16 +105,16 @@ def _check_crds(crds: dict[str, Json]) -> Iterator[Finding]:
 
 def _check_dns(context: str | None, *, has_imports: bool) -> Iterator[Finding]:
     try:
-        found = _get(context, *_DNS_OBJECTS, "--namespace=kube-system")
+        dns_objects = _get(context, *_DNS_OBJECTS, "--namespace=kube-system")
     except UnreachableError:
         if has_imports or _headless_global_services(context):
             raise
         return
 
     def named(*names: str) -> list[Json]:
-        return [one for one in found if one["metadata"]["name"] in names]
+        return [manifest for manifest in dns_objects if manifest["metadata"]["name"] in names]
 
-    if any(map(_runs_kube_dns, found)) and (services := _headless_global_services(context)):
+    if any(map(_runs_kube_dns, dns_objects)) and (services := _headless_global_services(context)):
         message = "kube-dns runs here and reads only the Endpoints API, so its answers for "
         message += f"{listed(names_in_turns(services))} have no remote pod"
         cure = "if pods still resolve names through kube-dns, move them to a DNS server that reads "
@@ -119,12 +123,12 @@ def _check_dns(context: str | None, *, has_imports: bool) -> Iterator[Finding]:
         yield Finding("kube_dns_in_use", message, cure)
     if not has_imports:
         return
-    yield from _check_coredns(context, found)
+    yield from _check_coredns(context, dns_objects)
     # The cache adds a block for each stub domain in the ConfigMap of kube-dns.
-    stubs = (one.get("data", {}).get("stubDomains", "") for one in named("kube-dns"))
+    stubs = (manifest.get("data", {}).get("stubDomains", "") for manifest in named("kube-dns"))
     if not any("clusterset.local" in text for text in stubs):
         for name in _CACHES:
-            yield from _check_cache(name, {one["kind"]: one for one in named(name)})
+            yield from _check_cache(name, {manifest["kind"]: manifest for manifest in named(name)})
 
 
 def _runs_kube_dns(manifest: Json) -> bool:
@@ -132,18 +136,20 @@ def _runs_kube_dns(manifest: Json) -> bool:
     if manifest["kind"] != "Deployment" or manifest["spec"].get("replicas") == 0:
         return False
     containers = manifest["spec"]["template"]["spec"]["containers"]
-    return any(re.search(r"kube-?dns", one["image"]) for one in containers)
+    return any(re.search(r"kube-?dns", container["image"]) for container in containers)
 
 
 def _headless_global_services(context: str | None) -> list[str]:
     from clusters.reading.opt_in import GLOBAL_ANNOTATION, is_true  # noqa: PLC0415 - slow to load
 
     services = _get(context, "services", "--all-namespaces")
-    headless = (one["metadata"] for one in services if one["spec"].get("clusterIP") == "None")
+    headless = (
+        service["metadata"] for service in services if service["spec"].get("clusterIP") == "None"
+    )
     return [
-        f"{one['namespace']}/{one['name']}"
-        for one in headless
-        if is_true(one.get("annotations") or {}, GLOBAL_ANNOTATION)
+        f"{metadata['namespace']}/{metadata['name']}"
+        for metadata in headless
+        if is_true(metadata.get("annotations") or {}, GLOBAL_ANNOTATION)
     ]
 
 
@@ -164,8 +170,10 @@ def _check_cache(name: str, by_kind: dict[str, Json]) -> Iterator[Finding]:
         yield Finding("dns_cache_not_configured", message, cure)
 
 
-def _check_coredns(context: str | None, found: list[Json]) -> Iterator[Finding]:
-    objects = {(one["kind"], one["metadata"]["name"]): one for one in found}
+def _check_coredns(context: str | None, dns_objects: list[Json]) -> Iterator[Finding]:
+    objects = {
+        (manifest["kind"], manifest["metadata"]["name"]): manifest for manifest in dns_objects
+    }
     custom = objects.get(("ConfigMap", CUSTOM))
     for name in _COREDNS:
         deployment = objects.get(("Deployment", name))

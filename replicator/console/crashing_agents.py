@@ -45,10 +45,10 @@ def explaining_crashes(context: str | None, namespace: str) -> Iterator[None]:
     try:
         yield
     except UnreachableError as error:
-        if error.code == "kubectl" or not (found := crashing_agents(context, namespace)):
+        if error.code == "kubectl" or not (crash := crashing_agents(context, namespace)):
             raise
-        message = f"{found.message}; {error.message}"
-        raise UnreachableError(message, cure=found.cure, code=found.code) from error
+        message = f"{crash.message}; {error.message}"
+        raise UnreachableError(message, cure=crash.cure, code=crash.code) from error
 
 
 def _pods(context: str | None, namespace: str, selector: str) -> list[Json]:
@@ -60,7 +60,9 @@ def _is_crashing(pod: Json, now: datetime) -> bool:
     status = pod.get("status", {})
     if status.get("phase") in {"Succeeded", "Failed"} or "deletionTimestamp" in pod["metadata"]:
         return False
-    return any(_keeps_restarting(one, now) for one in status.get("containerStatuses", ()))
+    return any(
+        _keeps_restarting(container, now) for container in status.get("containerStatuses", ())
+    )
 
 
 def _keeps_restarting(container: Json, now: datetime) -> bool:

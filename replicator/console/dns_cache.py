@@ -14,7 +14,10 @@ def forwards_clusterset(corefile: str) -> bool:
     """Whether the zone has its own upstream, or shares that of the cluster's zones."""
     upstreams = _upstreams(corefile)
     zone = max(filter(_NAME.endswith, upstreams), key=len, default="")
-    cluster_dns = {_CLUSTER_DNS, *(upstreams[one] for one in _CLUSTER_ZONES if one in upstreams)}
+    cluster_dns = {
+        _CLUSTER_DNS,
+        *(upstreams[cluster_zone] for cluster_zone in _CLUSTER_ZONES if cluster_zone in upstreams),
+    }
     if upstreams.keys() == {""}:  # The cluster's own names take the same way.
         return True
     upstream = upstreams.get(zone, "")
@@ -24,15 +27,17 @@ def forwards_clusterset(corefile: str) -> bool:
 
 def _upstreams(corefile: str) -> dict[str, str]:
     """Return the first upstream of each forwarded zone, by its suffix. The root's is empty."""
-    found, zones, depth = dict[str, str](), list[str](), 0
+    upstreams, zones, depth = dict[str, str](), list[str](), 0
     for line in re.sub(r"#.*", "", corefile).splitlines():
         match line.replace(",", " ").split():
             case [*keys, "{"] if not depth:
                 zones = keys
             case ["forward", source, upstream, *_]:
-                found |= dict.fromkeys(map(_suffix, zones if source == "." else [source]), upstream)
+                upstreams |= dict.fromkeys(
+                    map(_suffix, zones if source == "." else [source]), upstream
+                )
         depth += line.count("{") - line.count("}")
-    return found
+    return upstreams
 
 
 def _suffix(key: str) -> str:

@@ -87,10 +87,10 @@ def kill_with_descendants(pid: int) -> None:
 
 def _children() -> dict[int, list[int]]:
     """Return the children of each process; nothing on a system without ``ps``."""
-    found: dict[int, list[int]] = {}
+    children: dict[int, list[int]] = {}
     with suppress(OSError):
         command = "ps", "-A", "-o", "ppid=", "-o", "pid="
         table = subprocess.run(command, capture_output=True, text=True, check=False).stdout  # noqa: S603 - a fixed command
         for parent, child in re.findall(r"(\d+) +(\d+)", table):
-            found.setdefault(int(parent), []).append(int(child))
-    return found
+            children.setdefault(int(parent), []).append(int(child))
+    return children

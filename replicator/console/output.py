@@ -334,7 +334,7 @@ def show_items(items: Iterable[Any], form: Format, notes: Callable[[], list[str]
         sys.stdout.write((begin if empty else between) + text)
         empty = False
     sys.stdout.write(none if empty else end)
-    rest = render({"notes": found}, form.value) if (found := notes()) else ""
+    rest = render({"notes": current_notes}, form.value) if (current_notes := notes()) else ""
     if form is Format.JSON:
         rest = "," + rest.removeprefix("{") if rest else "\n}\n"
     sys.stdout.write(rest)

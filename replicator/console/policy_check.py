@@ -62,7 +62,7 @@ def check_policies(
     cluster = str(config["cluster"])
     if not has_context and (config.get("source") or {}).get("kind") != "kubernetes":
         return None
-    scope = None if routes is None else {one[1:] for one in routes if one[0] == cluster}
+    scope = None if routes is None else {route[1:] for route in routes if route[0] == cluster}
     if scope is not None and not scope:
         return PolicyReport(cluster)
     if not has_context:

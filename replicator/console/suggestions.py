@@ -81,10 +81,10 @@ def suggesting_services(client: AgentClient, service: str | None) -> Iterator[No
             raise
         rows = client.items("services")
         owners = [
-            one["cluster"]
+            offer["cluster"]
             for row in rows
             if service_name(row) == service
-            for one in row["clusters"]
+            for offer in row["clusters"]
         ]
         cure = f"name a cluster that has it: {', '.join(owners)}" if owners else ""
         cure = cure or _similar(service, rows) or error.cure

@@ -277,10 +277,10 @@ _MAX_DECISIONS = 5
 
 def in_force(decisions: Sequence[Row]) -> list[str]:
     """Describe the first few decisions in force, one per line."""
-    found = [row for row in decisions if row["in_force"]]
-    found = in_turns(found, lambda row: namespace_of(row["service"] or ""))
-    lines = [_decided(row) for row in found[:_MAX_DECISIONS]]
-    left = len(found) - len(lines)
+    effective = [row for row in decisions if row["in_force"]]
+    effective = in_turns(effective, lambda row: namespace_of(row["service"] or ""))
+    lines = [_decided(row) for row in effective[:_MAX_DECISIONS]]
+    left = len(effective) - len(lines)
     return [*lines, f"{left} more, see replicator history"] if left else lines
 
 

@@ -59,7 +59,7 @@ class OwnObjects:
     ) -> None:
         """Record a plan. ``follow_up`` says that the caller needs another one after the writes."""
         self._final.discard(view.key)
-        if changes and not follow_up and all(_is_final(view, one) for one in changes):
+        if changes and not follow_up and all(_is_final(view, change) for change in changes):
             self._final.add(view.key)
 
     def changed(self, key: ServiceKey, owned: Sequence[Manifest]) -> ObjectChange:
@@ -69,23 +69,25 @@ class OwnObjects:
             self._seen[key] = owned
         old, new = _missing_from(owned, before), _missing_from(before, owned)
         differing = old + new
-        if not differing or any(one["kind"] != "EndpointSlice" for one in differing):
+        if not differing or any(manifest["kind"] != "EndpointSlice" for manifest in differing):
             self._final.discard(key)
             return ObjectChange(None, is_expected=False)
         is_expected = (
             key in self._final  # rule own objects
             and len(old) == len(new)
-            and all(self._renderer.confirm(key, one) for one in new)
+            and all(self._renderer.confirm(key, manifest) for manifest in new)
         )
         if not is_expected:
             self._final.discard(key)
-        return ObjectChange({source_cluster_of(one) or "" for one in differing}, is_expected)
+        return ObjectChange(
+            {source_cluster_of(manifest) or "" for manifest in differing}, is_expected
+        )
 
 
 def _missing_from(others: Sequence[Manifest], manifests: Sequence[Manifest]) -> list[Manifest]:
     """Compare by identity, because a cluster replaces a manifest whenever it changes."""
     known = set(map(id, others))
-    return [one for one in manifests if id(one) not in known]
+    return [manifest for manifest in manifests if id(manifest) not in known]
 
 
 def _is_final(view: ServiceView, change: SliceChange) -> bool:

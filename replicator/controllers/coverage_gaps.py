@@ -76,7 +76,11 @@ def _gap(uses: set[Use], route: Route) -> Remark | None:
             "other clients have one. Start pods that serve them, here or in a cluster that is "
             "usable.",
         )
-    permitted = (n for n in route.clusters if n != route.local and route.policy.failover.permits(n))
+    permitted = (
+        cluster
+        for cluster in route.clusters
+        if cluster != route.local and route.policy.failover.permits(cluster)
+    )
     remote = served_uses(uses, (route.clusters[name].published for name in permitted))
     if served and remote and remote != uses:
         return Remark(

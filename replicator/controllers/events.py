@@ -76,8 +76,11 @@ class Events:
         for report in reports:
             reported = before.get((report.kind, report.uid)) or _Reported()
             self._reported.setdefault(key, {})[report.kind, report.uid] = reported
-            warnings = {(w.reason, w.topic or w.message): w for w in report.warnings}
-            news = [warnings[one] for one in warnings if one not in reported.warnings]
+            warnings = {
+                (warning.reason, warning.topic or warning.message): warning
+                for warning in report.warnings
+            }
+            news = [warnings[topic] for topic in warnings if topic not in reported.warnings]
             reported.warnings = set(warnings)
             if report.summary is not None:
                 news += self._route_change(key, reported, report.summary, moved=moved)

@@ -60,7 +60,7 @@ class Statements:
             old, new = Endpoints.of(before.endpoints), Endpoints.of(local.endpoints)
             removed, added = new.changes_since(old)
             element_of = partial(endpoint_element, own.origin, key)
-            stated = {element_of(one): endpoint_value(one) for one in added}
+            stated = {element_of(endpoint): endpoint_value(endpoint) for endpoint in added}
             if local.export != before.export:
                 stated.update([export_entry(own.origin, key, local.export)])
             gone = set(map(element_of, removed)) - stated.keys()

@@ -26,13 +26,17 @@ def guarded(
     endpoints are removed at once, or after :data:`GRACE_SECONDS` if they are the last ready ones.
     The same applies to fallback endpoints.
     """
-    slices = {one["metadata"]["name"]: one for one in owned if one["kind"] == "EndpointSlice"}
+    slices = {
+        manifest["metadata"]["name"]: manifest
+        for manifest in owned
+        if manifest["kind"] == "EndpointSlice"
+    }
     current = slices.pop(change.name, None)
     if current is None or change.kind != "EndpointSlice":
         return change
-    others = [one for one in slices.values() if audience(one) == audience(current)]
-    writes = (one.manifest for one in failed if one.op is not ChangeOp.DELETE)
-    intended = [one for one in writes if audience(one) == audience(current)]
+    others = [manifest for manifest in slices.values() if audience(manifest) == audience(current)]
+    writes = (write.manifest for write in failed if write.op is not ChangeOp.DELETE)
+    intended = [manifest for manifest in writes if audience(manifest) == audience(current)]
     # Some consumers ignore fallback endpoints, so those do not replace ready ones.
     for usable in (ready_addresses, serving_addresses):
         remaining = set() if change.op is ChangeOp.DELETE else usable(change.manifest)
@@ -45,7 +49,9 @@ def guarded(
             if moving == removed:
                 return None
             obsolete = removed - moving
-            kept = [one for one in current["endpoints"] if obsolete.isdisjoint(one["addresses"])]
+            kept = [
+                entry for entry in current["endpoints"] if obsolete.isdisjoint(entry["addresses"])
+            ]
             return replace(change, op=ChangeOp.UPDATE, manifest={**current, "endpoints": kept})
         if not remaining and seconds < GRACE_SECONDS:
             return None

@@ -124,8 +124,10 @@ class Inventory:
         # A cluster that was down returns with new pods, so its old addresses must not be kept.
         exempt = unconfirmed | self.unreachable
         slices = self._slices.update(key, owned)
-        unstable = set(filter(self.withdrawals.is_unstable, {one.cluster for one in slices}))
-        guarded = [one.manifest for one in slices if one.cluster in unstable]
+        unstable = set(
+            filter(self.withdrawals.is_unstable, {own_slice.cluster for own_slice in slices})
+        )
+        guarded = [own_slice.manifest for own_slice in slices if own_slice.cluster in unstable]
         held = unconfirmed | self.withdrawals.kept(key, remote, guarded, exempt)
         if unreadable := self.others.unreadable:
             held |= {cluster for cluster, keys in unreadable.items() if key in keys}
@@ -179,8 +181,8 @@ class Inventory:
         exports = {name: published[name] for name in published if name not in view.unconfirmed}
         if view.local.export is not None:
             exports[view.cluster] = view.local.export
-        objects = [one for one in view.owned if one["kind"] != "EndpointSlice"]
-        objects += [one.manifest for one in view.slices_of(Output.IMPORT)]
+        objects = [manifest for manifest in view.owned if manifest["kind"] != "EndpointSlice"]
+        objects += [own_slice.manifest for own_slice in view.slices_of(Output.IMPORT)]
         observed = observed_of(view.key, objects)
         manifest = observed.service_import
         effective = merged = self._merge(view.key, exports, manifest)
@@ -248,7 +250,7 @@ class Inventory:
     def _index_slices(self, key: ServiceKey) -> None:
         slices = self._slices.update(key, self.owned(key))
         if self.settings.fallback == "auto" and not self.fallback:
-            self.fallback = any(one.has_fallback for one in slices)
+            self.fallback = any(own_slice.has_fallback for own_slice in slices)
 
     def exists(self, key: ServiceKey) -> bool:
         """Whether a cluster may have a service, or clients can still use our objects for it."""
@@ -269,7 +271,11 @@ class Inventory:
     def unknown_clusters(self) -> list[str]:
         """Return clusters that have slices here but are neither configured nor known to a peer."""
         member, dropped = self.others.member, self.others.dropped
-        return sorted(n for n in self.written_clusters() if not member(n) and not dropped(n))
+        return sorted(
+            cluster
+            for cluster in self.written_clusters()
+            if not member(cluster) and not dropped(cluster)
+        )
 
     def remote_clusters(self) -> list[str]:
         """Return the remote clusters, including those known only from our own slices."""

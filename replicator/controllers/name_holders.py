@@ -82,7 +82,10 @@ class NameHolders:
         claims.end()
         record = _encoded(claims)
         if self._inventory.listed:  # Until then, the slices with the record may be missing.
-            self._services[view.key] = claims, {n for n in records if record and records[n]}
+            self._services[view.key] = (
+                claims,
+                {slice_name for slice_name in records if record and records[slice_name]},
+            )
         unique = {cluster: _without(endpoints[cluster], denied[cluster]) for cluster in denied}
         warnings = list(name_warnings(view, denials, claims, listings, now))
         return Named({**endpoints, **unique}, record, claims.review_at, warnings)
@@ -91,9 +94,9 @@ class NameHolders:
         self, view: ServiceView, cluster: str, endpoints: Iterable[Endpoint], now: float
     ) -> Listing:
         others, names = self._inventory.others, dict[str, bool]()
-        for one in filter(has_name, endpoints):
-            name = str(one.hostname)
-            names[name] = names.get(name, False) or not one.terminating
+        for endpoint in filter(has_name, endpoints):
+            name = str(endpoint.hostname)
+            names[name] = names.get(name, False) or not endpoint.terminating
         drain = others.rules.service_drain(cluster, view.key)
         if cluster == view.cluster:
             pinned = not local_condition(view.local, Output.GLOBAL, drain).drained
@@ -108,11 +111,11 @@ class NameHolders:
 
 def _publishers(listings: Mapping[str, Listing]) -> dict[str, list[str]]:
     """Return the clusters that publish each hostname."""
-    found = defaultdict[str, list[str]](list)
+    publishers = defaultdict[str, list[str]](list)
     for cluster, listing in listings.items():
         for name in listing.names:
-            found[name].append(cluster)
-    return found
+            publishers[name].append(cluster)
+    return publishers
 
 
 def _first_holder(view: ServiceView, name: str, publishers: Sequence[str]) -> str:
@@ -120,17 +123,18 @@ def _first_holder(view: ServiceView, name: str, publishers: Sequence[str]) -> st
     if view.cluster in publishers:
         return view.cluster
     written = (
-        one.cluster
-        for one in view.slices_of(Output.GLOBAL)
-        if one.cluster in publishers and any(pod.hostname == name for pod in one.published)
+        own_slice.cluster
+        for own_slice in view.slices_of(Output.GLOBAL)
+        if own_slice.cluster in publishers
+        and any(pod.hostname == name for pod in own_slice.published)
     )
     return min(written, default=min(publishers))
 
 
 def _records(view: ServiceView) -> dict[str, str | None]:
     return {
-        one.name: text_of(one.manifest, "annotations", ANNOTATION_NAME_HOLDERS)
-        for one in view.slices_of(Output.GLOBAL)
+        own_slice.name: text_of(own_slice.manifest, "annotations", ANNOTATION_NAME_HOLDERS)
+        for own_slice in view.slices_of(Output.GLOBAL)
     }
 
 
@@ -147,12 +151,12 @@ def _encoded(claims: NameClaims) -> str:
 def _decoded(records: Iterable[str | None]) -> NameClaims:
     """Read the first record, and skip whatever is malformed."""
     try:
-        found = json.loads(next(filter(None, records), "{}"))
+        holders = json.loads(next(filter(None, records), "{}"))
     except (ValueError, RecursionError):
-        found = {}
+        holders = {}
     lists = {
         key: labels
-        for key, labels in (found.items() if isinstance(found, dict) else ())
+        for key, labels in (holders.items() if isinstance(holders, dict) else ())
         if isinstance(labels, list) and labels
         if all(isinstance(text, str) and is_dns_label(text) for text in labels)
     }
@@ -163,4 +167,7 @@ def _decoded(records: Iterable[str | None]) -> NameClaims:
 
 
 def _without(endpoints: Endpoints, names: set[str]) -> Endpoints:
-    return Endpoints(replace(e, hostname=None) if e.hostname in names else e for e in endpoints)
+    return Endpoints(
+        replace(endpoint, hostname=None) if endpoint.hostname in names else endpoint
+        for endpoint in endpoints
+    )

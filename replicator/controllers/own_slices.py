@@ -71,7 +71,9 @@ class OwnSlice:
         if not allowed.offers_in(self.manifest["metadata"].get("namespace", "")):
             return []
         endpoints = observe(self.manifest).published_endpoints()
-        return [one for one in endpoints if may_be_visible(one.address, allowed.networks)]
+        return [
+            endpoint for endpoint in endpoints if may_be_visible(endpoint.address, allowed.networks)
+        ]
 
 
 class OwnSlices:
@@ -94,19 +96,22 @@ class OwnSlices:
     def update(self, key: ServiceKey, owned: Sequence[Manifest]) -> list[OwnSlice]:
         """Index the objects that a service has now, and return its slices."""
         last = self._slices.get(key, [])
-        manifests = [one for one in owned if one["kind"] == "EndpointSlice"]
+        manifests = [manifest for manifest in owned if manifest["kind"] == "EndpointSlice"]
         if len(last) == len(manifests) and all(map(is_, map(_MANIFEST, last), manifests)):
             return last
-        before = {one.name: one for one in self._slices.pop(key, ())}
+        before = {own_slice.name: own_slice for own_slice in self._slices.pop(key, ())}
         slices = []
         for manifest in manifests:
             known = before.get(manifest["metadata"]["name"])
             current = known is not None and known.manifest is manifest
             slices.append(known if known and current else OwnSlice(manifest, self._allowed))
-        slices = [one for one in slices if one.cluster]
+        slices = [own_slice for own_slice in slices if own_slice.cluster]
         if slices:
             self._slices[key] = slices
-        old, new = {one.cluster for one in before.values()}, {one.cluster for one in slices}
+        old, new = (
+            {own_slice.cluster for own_slice in before.values()},
+            {own_slice.cluster for own_slice in slices},
+        )
         for cluster in new - old:
             self.services.setdefault(cluster, set()).add(key)
         for cluster in old - new:

@@ -86,7 +86,9 @@ def _content_of(change: SliceChange) -> bytes:
     if change.op is ChangeOp.DELETE:
         return b""
     annotations = change.manifest["metadata"].get("annotations") or {}
-    managed = {k: v for k, v in annotations.items() if k.startswith(_ANNOTATION_PREFIX)}
+    managed = {
+        name: text for name, text in annotations.items() if name.startswith(_ANNOTATION_PREFIX)
+    }
     uids = [owner.get("uid") for owner in owners(change.manifest)]
     if change.subresource:
         uids.append(change.manifest["metadata"].get("uid"))
@@ -121,7 +123,7 @@ class WriteTotals(NamedTuple):
 def _priorities(changes: Sequence[SliceChange], queued_as: Priority) -> list[Priority]:
     """Return each change's priority: at least that of the later changes, which wait for it."""
     live = max(queued_as, Priority.LIVE)
-    own = [live if one.priority is Priority.LIVE else one.priority for one in changes]
+    own = [live if change.priority is Priority.LIVE else change.priority for change in changes]
     return list(accumulate(reversed(own), min))[::-1]
 
 
@@ -309,7 +311,9 @@ class PlanWriter:
         if attempt.is_replanned:
             return True
         newer = self._changes(key)
-        if not attempt.failed and any(one.priority is Priority.RESTORE for one in newer):
+        if not attempt.failed and any(
+            newer_change.priority is Priority.RESTORE for newer_change in newer
+        ):
             return True  # The endpoints that this plan turned on are already gone.
         attempt.is_wanted, attempt.is_replanned = switches(newer, owned).include, True
         return not attempt.is_wanted(change, owned)
@@ -476,10 +480,10 @@ class PlanWriter:
         if not self._refused:
             return None
         _expire(self._refused, self._clock.monotonic() - _REFUSED_SECONDS)
-        found = self._refused.get(_object_id(change))
-        if found is None or found[1] != _request_of(change):
+        rejection = self._refused.get(_object_id(change))
+        if rejection is None or rejection[1] != _request_of(change):
             return None
-        return found[2]
+        return rejection[2]
 
     def _write_failed(
         self, key: ServiceKey, change: SliceChange, error: ClusterError, attempt: _Attempt
@@ -520,34 +524,36 @@ class PlanWriter:
         return set(self._last_failed)
 
     def problems(self) -> list[Problem]:
-        found = []
+        problems = []
         for cluster, (length, seconds) in sorted(self._queue.waits().items()):
             if self._synced and seconds >= _LATE_SECONDS:
                 message = f"{cluster} changes faster than this agent can write: "
                 message += f"queue length {length}, longest wait {spoken(seconds)}"
                 cure = "other clusters' changes are still written; to find the churn, run "
                 cure += f"`replicator watch --cluster {cluster}`"
-                found.append(Problem("written_late", message, cure))
+                problems.append(Problem("written_late", message, cure))
         for key, why in sorted(self.failing.items()):
             message = f"cannot write {key}: {why}"
             reason = "" if isinstance(queued(key), ServiceKey) else "companion"
-            found.append(Problem("write_refused", message, services=(str(key),), reason=reason))
+            problems.append(Problem("write_refused", message, services=(str(key),), reason=reason))
         for key, (_, times) in sorted(self._reverts.items()):
             if times >= _REVERT_THRESHOLD and not self._is_uncontested(key):
                 message = f"another controller recently reverted {times} writes for {key}"
                 cure = f"stop the controller that edits Replicator's objects in {key.namespace};"
                 cure += " their managedFields show the last writer"
-                found.append(Problem("write_undone", message, cure, services=(str(key),)))
+                problems.append(Problem("write_undone", message, cure, services=(str(key),)))
         for key, why in sorted(self.waiting.items()):
             message = f"{key} is not written yet: {why}"
             cure = f"create the namespace {key.namespace} if you want this Service imported"
-            found.append(Problem("imports_waiting", message, cure, services=(str(key),)))
-        return found
+            problems.append(Problem("imports_waiting", message, cure, services=(str(key),)))
+        return problems
 
     @property
     def tally(self) -> tuple[int, int]:
         """Counts since startup of successful writes, and of failed or reverted writes."""
-        failed = sum(n for why, n in self._errors.items() if why not in {"event", "reverted"})
+        failed = sum(
+            errors for why, errors in self._errors.items() if why not in {"event", "reverted"}
+        )
         return sum(self._writes.values()), failed + self._conflicts
 
     def counters(self) -> WriteTotals:

@@ -63,8 +63,10 @@ class ProbeSource:
     def last_resorts(self, key: ServiceKey) -> int:
         """Return how many clusters are a service's last resorts; 0 if it has anything better."""
         summaries = self._router.summaries.get(key, {}).values()
-        failed_open = (one for one in summaries if one.outcome is RouteOutcome.LAST_RESORT)
-        return max((len(one.causes) for one in failed_open), default=0)
+        failed_open = (
+            summary for summary in summaries if summary.outcome is RouteOutcome.LAST_RESORT
+        )
+        return max((len(summary.causes) for summary in failed_open), default=0)
 
     def probeable(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
         """Return the endpoints of one cluster and service that probes may connect to."""
@@ -79,16 +81,20 @@ class ProbeSource:
         outputs = view.outputs or tuple(self._router.summaries.get(view.key, ()))
         local = cluster == view.cluster
         for output in outputs if self._inventory.target is not None else (Output.DISCOVERY,):
-            found = view.endpoints(output, only=cluster).get(cluster)
-            if found and (local or self._router.inputs.permits(view, output, cluster)):
+            endpoints = view.endpoints(output, only=cluster).get(cluster)
+            if endpoints and (local or self._router.inputs.permits(view, output, cluster)):
                 # A local pod might answer in place of a remote one.
                 inside = None if local else self._inventory.in_pod_cidr
-                if inside and any(map(inside, map(_ADDRESS, found))):
-                    found = Endpoints(one for one in found if not inside(one.address))
+                if inside and any(map(inside, map(_ADDRESS, endpoints))):
+                    endpoints = Endpoints(
+                        endpoint for endpoint in endpoints if not inside(endpoint.address)
+                    )
                 families = view.families(output)
-                if families and any(family not in families for _, family, _ in found.census):
-                    found = Endpoints(one for one in found if one.family in families)
-                return skipping(self.skipped_ports(view), found)
+                if families and any(family not in families for _, family, _ in endpoints.census):
+                    endpoints = Endpoints(
+                        endpoint for endpoint in endpoints if endpoint.family in families
+                    )
+                return skipping(self.skipped_ports(view), endpoints)
         return ()
 
     def skipped_ports(self, view: ServiceView) -> frozenset[str]:
@@ -99,26 +105,39 @@ class ProbeSource:
         """Whether an annotation forbids probes of one cluster's endpoints of a service."""
         # Only the endpoints' owner and this cluster can opt out. A third cluster has no say.
         exports = self._inventory.exports_of(view).get(cluster), view.local.export
-        if any(one and (PROBE_PROPERTY, False) in one.properties for one in exports):
+        if any(export and (PROBE_PROPERTY, False) in export.properties for export in exports):
             return True
         manifest = view.imported.manifest if view.imported else None
         return manifest is not None and not allows_probes(texts(manifest, "annotations"))
 
     def would_turn_on(self, key: ServiceKey) -> dict[str, set[str]]:
         """Return the addresses, by cluster, that slices have turned off but the route uses."""
-        view, found = self._inventory.read(key), dict[str, set[str]]()
+        view, by_cluster = self._inventory.read(key), dict[str, set[str]]()
         for output in view.outputs:
             slices = view.slices_of(output)
             turned_off = (
-                s for s in slices if ANNOTATION_PUBLISHED in texts(s.manifest, "annotations")
+                own_slice
+                for own_slice in slices
+                if ANNOTATION_PUBLISHED in texts(own_slice.manifest, "annotations")
             )
-            off = {one.address for s in turned_off for one in s.published if one.ready}
-            if off := off and off.difference(*(serving_addresses(s.manifest) for s in slices)):
+            off = {
+                endpoint.address
+                for own_slice in turned_off
+                for endpoint in own_slice.published
+                if endpoint.ready
+            }
+            if off := off and off.difference(
+                *(serving_addresses(own_slice.manifest) for own_slice in slices)
+            ):
                 for name, part in self._router.preview(view, output).route.clusters.items():
-                    used = (e.address for e in part.endpoints if e.ready or isinstance(e, Fallback))
+                    used = (
+                        endpoint.address
+                        for endpoint in part.endpoints
+                        if endpoint.ready or isinstance(endpoint, Fallback)
+                    )
                     if addresses := off.intersection(used):
-                        found.setdefault(name, set()).update(addresses)
-        return found
+                        by_cluster.setdefault(name, set()).update(addresses)
+        return by_cluster
 
     def set_paths(self, paths: Mapping[str, DataPath]) -> None:
         """Replace all probe results."""

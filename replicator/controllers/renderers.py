@@ -89,7 +89,7 @@ class ObjectRenderer:
     def confirm(self, key: ServiceKey, manifest: Manifest) -> bool:
         """See :class:`Renderer`."""
         caches = self._slice_memories.get(key), self._import_memories.get(key)
-        return any(one is not None and one.confirm(manifest) for one in caches)
+        return any(cache is not None and cache.confirm(manifest) for cache in caches)
 
     def render(self, routed: RoutedService) -> Sequence[SliceChange]:
         """See :class:`Renderer`. All our objects are deleted from an excluded namespace."""
@@ -118,7 +118,13 @@ class ObjectRenderer:
         if self._files:
             # These remain from mode `directory`, and would keep forbidden and dead clusters ready.
             # The slices that replace them are not written while their cluster is unconfirmed.
-            writes += _deletes([m for m in rest if source_cluster_of(m) not in view.unconfirmed])
+            writes += _deletes(
+                [
+                    manifest
+                    for manifest in rest
+                    if source_cluster_of(manifest) not in view.unconfirmed
+                ]
+            )
         if view.imported is None or (view.imported.merged is None and not rest):
             self._import_memories.pop(routed.key, None)
             return writes
@@ -190,9 +196,9 @@ def _rendered(routed: RoutedService, output: Output) -> dict[str, Endpoints]:
     route, with_local = routed.routes[output], moves_local_clients(routed.view.local, output)
     trimmed = {} if output is Output.SLICES else without_masking_copies(route)
     return {
-        name: trimmed.get(name, one.endpoints)
-        for name, one in route.clusters.items()
-        if one.reason is not Reason.WITHDRAWN and (with_local or name != route.local)
+        name: trimmed.get(name, part.endpoints)
+        for name, part in route.clusters.items()
+        if part.reason is not Reason.WITHDRAWN and (with_local or name != route.local)
     }
 
 

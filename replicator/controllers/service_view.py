@@ -109,7 +109,7 @@ class ServiceView:
         """Return the slices that hold the last known state for an output."""
         if output in {Output.GLOBAL, Output.IMPORT}:
             joined = output is Output.GLOBAL
-            return [one for one in self.slices if one.joined == joined]
+            return [own_slice for own_slice in self.slices if own_slice.joined == joined]
         if output is Output.SLICES or not self.outputs:
             return self.slices
         return self.slices_of(self.outputs[0])
@@ -119,44 +119,46 @@ class ServiceView:
 
         With ``only``, those of other clusters may be incomplete.
         """
-        found, slices = dict(self.remote), self.slices_of(output)
+        by_cluster, slices = dict(self.remote), self.slices_of(output)
         if only is not None:
-            slices = [one for one in slices if one.cluster == only]
-        sources = {one.cluster for one in slices}
+            slices = [own_slice for own_slice in slices if own_slice.cluster == only]
+        sources = {own_slice.cluster for own_slice in slices}
         withheld = self.unconfirmed if output in self.outputs else frozenset()
         for cluster in withheld | (self.unheard & sources):
-            found.pop(cluster, None)
+            by_cluster.pop(cluster, None)
         if self._counts_local(output):
-            found[self.cluster] = self.local.endpoints
-        published = found
+            by_cluster[self.cluster] = self.local.endpoints
+        published = by_cluster
         if output is Output.IMPORT:
             merged = None if self.imported is None else self.imported.effective
-            found = {} if merged is None else carried_by_all(merged, found)
+            by_cluster = {} if merged is None else carried_by_all(merged, by_cluster)
             published = {
-                name: published[name] for name in found if merged and name in merged.offers
+                name: published[name] for name in by_cluster if merged and name in merged.offers
             }
-        found = self._under_service_ports(output, found)
+        by_cluster = self._under_service_ports(output, by_cluster)
         for name in self.members(output, published):
-            found[name] = with_unmatched_members(found[name], published[name])
+            by_cluster[name] = with_unmatched_members(by_cluster[name], published[name])
         incomplete = self.incomplete(slices)
         last_known: dict[str, list[Endpoint]] = {}
-        for one in slices if incomplete else ():
-            if one.cluster in incomplete:
-                last_known.setdefault(one.cluster, []).extend(one.published)
+        for own_slice in slices if incomplete else ():
+            if own_slice.cluster in incomplete:
+                last_known.setdefault(own_slice.cluster, []).extend(own_slice.published)
         for cluster, kept in self._under_service_ports(output, last_known).items():
-            found[cluster] = _completed(found.get(cluster, ()), kept)
-        return {name: self._without_local_pods(name, found[name]) for name in found}
+            by_cluster[cluster] = _completed(by_cluster.get(cluster, ()), kept)
+        return {name: self._without_local_pods(name, by_cluster[name]) for name in by_cluster}
 
-    def members(self, output: Output, found: Mapping[str, Sequence[Endpoint]]) -> frozenset[str]:
+    def members(
+        self, output: Output, by_cluster: Mapping[str, Sequence[Endpoint]]
+    ) -> frozenset[str]:
         """Return the clusters that have members of a database among these endpoints."""
         headless = self.imported is not None and self.imported.headless
         return clusters_with_members(
-            found, self.cluster, self.local, output, headless_import=headless
+            by_cluster, self.cluster, self.local, output, headless_import=headless
         )
 
     def incomplete(self, slices: Sequence[OwnSlice]) -> set[str]:
         """Return the clusters for which these slices may list endpoints that the replica lacks."""
-        sources = {one.cluster for one in slices}
+        sources = {own_slice.cluster for own_slice in slices}
         return {name for name in sources if name in self.unheard or not self.deletable(name)}
 
     def global_service(self, output: Output) -> GlobalService | None:
@@ -184,27 +186,29 @@ class ServiceView:
         return self.local.export is not None
 
     def _under_service_ports(
-        self, output: Output, found: Mapping[str, Sequence[Endpoint]]
+        self, output: Output, by_cluster: Mapping[str, Sequence[Endpoint]]
     ) -> dict[str, Sequence[Endpoint]]:
         if output in {Output.IMPORT, Output.SLICES}:
-            return dict(found)
+            return dict(by_cluster)
         if self.local.joined is None:
-            return self._under_import_ports(found)
+            return self._under_import_ports(by_cluster)
         carried = partial(matching_ports, self.local.joined)
-        offered = {ports for endpoints in found.values() for ports in port_sets(endpoints)}
+        offered = {ports for endpoints in by_cluster.values() for ports in port_sets(endpoints)}
         if all(ports != () and carried(ports) == ports for ports in offered):
-            return dict(found)
-        return {cluster: under_ports(found[cluster], carried) for cluster in found}
+            return dict(by_cluster)
+        return {cluster: under_ports(by_cluster[cluster], carried) for cluster in by_cluster}
 
     def _under_import_ports(
-        self, found: Mapping[str, Sequence[Endpoint]]
+        self, by_cluster: Mapping[str, Sequence[Endpoint]]
     ) -> dict[str, Sequence[Endpoint]]:
         """Give discovery clients without a local Service the same ports as the import's slices."""
         merged = None if self.imported is None else self.imported.effective
         if merged is None or self.local.ports or not merged.ports:
-            return dict(found)
-        exported = {cluster: found[cluster] for cluster in found if cluster in merged.offers}
-        return {**found, **carried_by_all(merged, exported)}
+            return dict(by_cluster)
+        exported = {
+            cluster: by_cluster[cluster] for cluster in by_cluster if cluster in merged.offers
+        }
+        return {**by_cluster, **carried_by_all(merged, exported)}
 
     @property
     def declared_ports(self) -> DeclaredPorts:
@@ -222,10 +226,10 @@ class ServiceView:
         pods = self.pods
         if cluster == self.cluster or not pods or pods.keys().isdisjoint(map(_ADDRESS, endpoints)):
             return Endpoints.of(endpoints)
-        for one in endpoints:
-            if one.address in pods:
-                self.overlaps[one.address] = cluster, min(pods[one.address].values())
-        return Endpoints(one for one in endpoints if one.address not in pods)
+        for endpoint in endpoints:
+            if endpoint.address in pods:
+                self.overlaps[endpoint.address] = cluster, min(pods[endpoint.address].values())
+        return Endpoints(endpoint for endpoint in endpoints if endpoint.address not in pods)
 
 
 def matching_ports(service: GlobalService, ports: PortSet) -> PortSet:
@@ -238,7 +242,7 @@ def matching_ports(service: GlobalService, ports: PortSet) -> PortSet:
 
 def _completed(published: Sequence[Endpoint], kept: Sequence[Endpoint]) -> Sequence[Endpoint]:
     """Add the last known endpoints that ``published`` lacks."""
-    missing = {one.identity: one for one in kept}
-    for one in published:
-        missing.pop(one.identity, None)
+    missing = {endpoint.identity: endpoint for endpoint in kept}
+    for endpoint in published:
+        missing.pop(endpoint.identity, None)
     return [*published, *missing.values()] if missing else published

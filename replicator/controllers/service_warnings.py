@@ -41,18 +41,20 @@ def service_warnings(view: ServiceView) -> Iterator[Remark]:
     local = view.local
     yield from declaration_warnings(local)
     if local.joined is not None and Output.GLOBAL in view.outputs:
-        found, sources = [], dict(view.remote)
+        unused_ports, sources = [], dict(view.remote)
         if local.joined.backend is not None:
             sources[f"backend {local.joined.backend}"] = local.endpoints
         for source in sorted(sources):
             ports = {port for ports in port_sets(sources[source]) for port in ports or ()}
             ports.difference_update(matching_ports(local.joined, tuple(ports)) or ())
-            found += sorted({f"{port.name or '(unnamed)'} of {source}" for port in ports})
-        if found:
-            message = f"Ports that this Service does not have are not used: {_some(found)}."
+            unused_ports += sorted({f"{port.name or '(unnamed)'} of {source}" for port in ports})
+        if unused_ports:
+            message = f"Ports that this Service does not have are not used: {_some(unused_ports)}."
             message += " Use the same port names in every cluster."
             yield Remark("PortsLeftOut", message, topic="ports")
-    rejected = [f"{one.address} ({one.reason})" for one in local.skipped if one.address]
+    rejected = [
+        f"{skipped.address} ({skipped.reason})" for skipped in local.skipped if skipped.address
+    ]
     if rejected and local.export is not None:
         yield Remark(
             "AddressesRejected",
@@ -77,10 +79,12 @@ def address_warnings(view: ServiceView, hidden: Sequence[str]) -> Iterator[Remar
     """Return the warnings about remote addresses; call after the service has been routed."""
     if view.overlaps:
         overlaps = sorted(view.overlaps.items())
-        found = [f"{address} of {cluster} is pod {pod}" for address, (cluster, pod) in overlaps]
+        descriptions = [
+            f"{address} of {cluster} is pod {pod}" for address, (cluster, pod) in overlaps
+        ]
         yield Remark(
             "OverlappingAddresses",
-            f"Remote addresses overlap with local pods and are not used: {_some(found)}. "
+            f"Remote addresses overlap with local pods and are not used: {_some(descriptions)}. "
             + _overlap_cure(view),
             topic="addresses",
         )
@@ -98,16 +102,17 @@ def pod_cidr_warnings(view: ServiceView, inside: Callable[[str], bool] | None) -
 
     They are still used, because some CNIs ignore ``podCIDR``.
     """
-    found = [
+    addresses = [
         f"{address} of {cluster}"
         for cluster in (sorted(view.remote) if inside else ())
         for address in islice(filter(inside, map(_ADDRESS, view.remote[cluster])), _NAMED + 1)
     ]
-    if found:
+    if addresses:
         yield Remark(
             "RemoteAddressesInPodCIDR",
             "Remote addresses lie in the podCIDR of a local Node and are not probed: "
-            f"{_some(found)}. Connections to them may stay in this cluster. {_overlap_cure(view)}",
+            f"{_some(addresses)}. Connections to them may stay in this cluster. "
+            f"{_overlap_cure(view)}",
             topic="addresses",
         )
 

@@ -66,12 +66,12 @@ class _Backends:
 
     def describe(self) -> Callable[[Way], str]:
         """Return a function that describes how this side lists a missing backend's address."""
-        parsed = {one[:2]: "as not ready" for one in self.unready}
+        parsed = {way[:2]: "as not ready" for way in self.unready}
         under, ports = dict[str, str](), dict[tuple[str, str], list[str]]()
-        for one in sorted(self.ready):
-            under.setdefault(one.address, f"under {one.name}")
-            ports.setdefault(one[:2], []).append(one.port)
-        parsed |= {place: f"with {', '.join(found)}" for place, found in ports.items()}
+        for way in sorted(self.ready):
+            under.setdefault(way.address, f"under {way.name}")
+            ports.setdefault(way[:2], []).append(way.port)
+        parsed |= {place: f"with {', '.join(numbers)}" for place, numbers in ports.items()}
         return lambda way: parsed.get(way[:2]) or under.get(way.address, "")
 
 
@@ -141,7 +141,11 @@ class Shadow:
         """Return a service's managed objects, or its planned objects if it is shadowed."""
         if not self.writes(key):
             return [*self._planned.get(key, {}).values()]
-        return [one for one in self._written(key) if one["kind"] != "EndpointSlice" or is_ours(one)]
+        return [
+            manifest
+            for manifest in self._written(key)
+            if manifest["kind"] != "EndpointSlice" or is_ours(manifest)
+        ]
 
     def render(self, routed: RoutedService) -> Sequence[SliceChange]:
         key = routed.key
@@ -149,7 +153,9 @@ class Shadow:
             for known in (self._planned, self._read, self._compared):
                 known.pop(key, None)
             return self._inner.render(routed)
-        planned = {(one["kind"], one["metadata"]["name"]): one for one in routed.owned}
+        planned = {
+            (manifest["kind"], manifest["metadata"]["name"]): manifest for manifest in routed.owned
+        }
         existed = self._planned.pop(key, {}).keys()
         for _ in range(_PASSES):
             changes = self._inner.render(
@@ -178,12 +184,12 @@ class Shadow:
         sides: dict[Side, _Backends] = {}
         written: dict[Side, Collection[Manifest]] = {OURS: ours, THEIRS: theirs}
         for side, manifests in written.items():
-            for one in manifests:
-                if one["kind"] == "EndpointSlice":
-                    at = side, one["metadata"]["name"]
-                    unchanged = at in known and known[at][0] is one
-                    read[at] = known[at] if unchanged else (one, _backends_of(key, one))
-            sides[side] = _union([found for at, (_, found) in read.items() if at[0] == side])
+            for manifest in manifests:
+                if manifest["kind"] == "EndpointSlice":
+                    at = side, manifest["metadata"]["name"]
+                    unchanged = at in known and known[at][0] is manifest
+                    read[at] = known[at] if unchanged else (manifest, _backends_of(key, manifest))
+            sides[side] = _union([backends for at, (_, backends) in read.items() if at[0] == side])
         before = self._compared.pop(key, None)
         if not read:
             return
@@ -208,19 +214,21 @@ class Shadow:
     @property
     def counts(self) -> tuple[int, int]:
         """The number of compared services, and the number on which both sides agree."""
-        agree = sum(one.since is None for one in self._compared.values())
+        agree = sum(comparison.since is None for comparison in self._compared.values())
         return len(self._compared), agree
 
     def differences(self) -> Iterator[ShadowDifference]:
         """Yield the backends that are ready on only one side, sorted by service."""
-        for key in sorted(key for key, one in self._compared.items() if one.since is not None):
-            one = self._compared.get(key)
-            if one is None or one.since is None:
+        for key in sorted(
+            key for key, comparison in self._compared.items() if comparison.since is not None
+        ):
+            comparison = self._compared.get(key)
+            if comparison is None or comparison.since is None:
                 continue  # resolved during iteration
-            seconds = self._clock.monotonic() - one.since
-            describe = {side: given.describe() for side, given in one.sides.items()}
-            for way in sorted(one.ready(OURS) ^ one.ready(THEIRS)):
-                side, other = (OURS, THEIRS) if way in one.ready(OURS) else (THEIRS, OURS)
+            seconds = self._clock.monotonic() - comparison.since
+            describe = {side: given.describe() for side, given in comparison.sides.items()}
+            for way in sorted(comparison.ready(OURS) ^ comparison.ready(THEIRS)):
+                side, other = (OURS, THEIRS) if way in comparison.ready(OURS) else (THEIRS, OURS)
                 yield ShadowDifference(key, way, side, seconds, describe[other](way))
 
     # ---- the canary ----------------------------------------------------------------------------
@@ -255,16 +263,16 @@ def _backends_of(key: ServiceKey, manifest: Manifest) -> _Backends:
     name = f"{key.name}.{key.namespace}.svc"
     if LABEL_SERVICE in texts(manifest, "labels"):
         name += ".clusterset.local"
-    found: dict[bool, set[Way]] = {True: set(), False: set()}
+    by_readiness: dict[bool, set[Way]] = {True: set(), False: set()}
     shown: dict[PortSet, list[str]] = {}
     for claim in read_slice(manifest, reference(manifest), 0).claims:
         endpoint = claim.endpoint
         if endpoint.ports not in shown:
             shown[endpoint.ports] = _format_ports(endpoint.ports)
-        found[endpoint.ready].update(
+        by_readiness[endpoint.ready].update(
             Way(name, endpoint.address, port) for port in shown[endpoint.ports]
         )
-    return _Backends(frozenset(found[True]), frozenset(found[False]))
+    return _Backends(frozenset(by_readiness[True]), frozenset(by_readiness[False]))
 
 
 def _format_ports(ports: PortSet) -> list[str]:
@@ -277,5 +285,5 @@ def _union(sides: Sequence[_Backends]) -> _Backends:
     """Merge a service's slices. A backend is ready if any slice lists it as ready."""
     if len(sides) == 1:
         return sides[0]
-    ready = frozenset[Way]().union(*(one.ready for one in sides))
-    return _Backends(ready, frozenset[Way]().union(*(one.unready for one in sides)))
+    ready = frozenset[Way]().union(*(side.ready for side in sides))
+    return _Backends(ready, frozenset[Way]().union(*(side.unready for side in sides)))

@@ -30,13 +30,13 @@ def without_masking_copies(route: Route) -> dict[str, Endpoints]:
         return {}
     best: dict[_Socket, int] = {}
     for part in parts.values():
-        for one in part.endpoints:
-            for socket in _sockets(one) if one.address in shared else ():
-                best[socket] = max(_use(one), best.get(socket, 0))
+        for endpoint in part.endpoints:
+            for socket in _sockets(endpoint) if endpoint.address in shared else ():
+                best[socket] = max(_use(endpoint), best.get(socket, 0))
 
-    def listed(one: Endpoint) -> Endpoint:
-        masks = any(best.get(socket, 0) > _use(one) for socket in _sockets(one))
-        return omitted(one) if masks and isinstance(one, TurnedOff) else one
+    def listed(endpoint: Endpoint) -> Endpoint:
+        masks = any(best.get(socket, 0) > _use(endpoint) for socket in _sockets(endpoint))
+        return omitted(endpoint) if masks and isinstance(endpoint, TurnedOff) else endpoint
 
     return {
         name: Endpoints(map(listed, part.endpoints))

@@ -18,7 +18,9 @@ from replicator.controllers.service_view import ServiceView
 def declared_as_skipped(view: ServiceView, remote: Iterable[ExportedService]) -> frozenset[str]:
     """Return the names of these ports, from the local objects and the ``remote`` exports."""
     names = skipped_names(view.local.ports)
-    specs = [dict(one.properties) for one in (*remote, view.local.export) if one is not None]
+    specs = [
+        dict(export.properties) for export in (*remote, view.local.export) if export is not None
+    ]
     if view.imported is not None:
         specs.append(view.imported.spec)
     # Most clusters declare the same ports.

@@ -39,15 +39,19 @@ class Switches(NamedTuple):
 
 def switches(changes: Iterable[SliceChange], owned: Sequence[Manifest]) -> Switches:
     """Return what ``changes`` do to the endpoints in a service's ``owned`` objects."""
-    slices = {one["metadata"]["name"]: one for one in owned if one["kind"] == "EndpointSlice"}
-    found = Switches(set(), set())
+    slices = {
+        manifest["metadata"]["name"]: manifest
+        for manifest in owned
+        if manifest["kind"] == "EndpointSlice"
+    }
+    switched = Switches(set(), set())
     for change in changes:
         if change.kind == "EndpointSlice":
             before = _uses(slices[change.name]) if change.name in slices else set()
             after = set() if change.op is ChangeOp.DELETE else _uses(change.manifest)
-            found.on.update(after - before)
-            found.off.update(before - after)
-    return found
+            switched.on.update(after - before)
+            switched.off.update(before - after)
+    return switched
 
 
 def follows_routes(routed: Routed, change: SliceChange, owned: Sequence[Manifest]) -> bool:
@@ -77,10 +81,14 @@ def _uses(manifest: Manifest) -> set[_Use]:
 
 def _routed_uses(endpoints: Iterable[Endpoint], clients: Audience) -> set[_Use]:
     """Return what :func:`_uses` would find in a slice of these endpoints."""
-    found = set[_Use]()
-    for one in endpoints:
-        if one.ready:
-            found.add((clients, "ready", one.address))
-        if one.ready or isinstance(one, Fallback) or (one.serving and one.terminating):
-            found.add((clients, "serving", one.address))
-    return found
+    uses = set[_Use]()
+    for endpoint in endpoints:
+        if endpoint.ready:
+            uses.add((clients, "ready", endpoint.address))
+        if (
+            endpoint.ready
+            or isinstance(endpoint, Fallback)
+            or (endpoint.serving and endpoint.terminating)
+        ):
+            uses.add((clients, "serving", endpoint.address))
+    return uses

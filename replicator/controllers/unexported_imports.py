@@ -54,7 +54,7 @@ class UnexportedImports:
         if view.current:
             self._ends[view.key] = end
         # Without its Service, as after an interrupted deletion, the import has no IP to keep.
-        if now < end and any(one.get("kind") == "Service" for one in view.owned):
+        if now < end and any(manifest.get("kind") == "Service" for manifest in view.owned):
             self._due[view.key] = end
             return Retention(keep=True)
         if _has_policy(imported.manifest):

@@ -55,5 +55,9 @@ def _ready_pods(view: ServiceView, output: Output, cluster: str) -> int:
     if cluster in view.unconfirmed or cluster in view.unheard:
         return 0
     published = view.local.endpoints if cluster == view.cluster else view.remote.get(cluster, ())
-    ready = (one for one in published if one.ready and one.address not in view.overlaps)
-    return len({one.pod or one.address for one in ready})
+    ready = (
+        endpoint
+        for endpoint in published
+        if endpoint.ready and endpoint.address not in view.overlaps
+    )
+    return len({endpoint.pod or endpoint.address for endpoint in ready})

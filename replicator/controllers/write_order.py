@@ -103,7 +103,7 @@ def ordered(
     """
     if not slices or not changes:
         return list(changes)
-    existing = {one.name: one.manifest for one in slices}
+    existing = {own_slice.name: own_slice.manifest for own_slice in slices}
     served = _is_served(route, slices, writes_local=writes_local)
     writes = []
     for position, change in enumerate(changes):
@@ -113,11 +113,11 @@ def ordered(
             effect = _effect(change, old, served=served, avoided=avoided)
             writes.append(_Write(change, position, cluster, old, effect))
     dead = _dead_in_use(writes, route) if served else 0
-    phased = [(_phase(one, route, dead, served=served), one) for one in writes]
+    phased = [(_phase(write, route, dead, served=served), write) for write in writes]
     if len(phased) > 1:
         phased.sort(key=lambda pair: _rank(pair[0], pair[1], route))
     in_order = _prioritized(phased, served=served)
-    return [next(in_order) if one.kind == "EndpointSlice" else one for one in changes]
+    return [next(in_order) if change.kind == "EndpointSlice" else change for change in changes]
 
 
 def _dead_in_use(writes: Sequence[_Write], route: Route) -> float:
@@ -126,18 +126,18 @@ def _dead_in_use(writes: Sequence[_Write], route: Route) -> float:
     That is the number of endpoints that the failover takes away. It is 0 without a failover, and
     infinite if a whole cluster is unreachable.
     """
-    moves = [one for one in writes if one.effect in _MOVES]
-    if all(_may_still_work(route, one.cluster) for one in moves):
+    moves = [write for write in writes if write.effect in _MOVES]
+    if all(_may_still_work(route, write.cluster) for write in moves):
         return 0
     early = [
-        one
-        for one in moves
-        if one.effect is _Effect.MOVES_WITHIN or not _may_still_work(route, one.cluster)
+        write
+        for write in moves
+        if write.effect is _Effect.MOVES_WITHIN or not _may_still_work(route, write.cluster)
     ]
-    parts = (route.clusters.get(one.cluster) for one in early)
+    parts = (route.clusters.get(write.cluster) for write in early)
     if any(part and part.reason is Reason.UNREACHABLE for part in parts):
         return inf
-    return sum(one.removed for one in early)
+    return sum(write.removed for write in early)
 
 
 def _phase(write: _Write, route: Route, dead: float, *, served: bool) -> Phase:
@@ -200,7 +200,7 @@ def is_leaving(route: Route, slices: Sequence[OwnSlice]) -> bool:
         for name, part in route.clusters.items()
         if part.state is State.EXCLUDED and not part.keeps_members
     }
-    return any(one.cluster in excluded and one.has_serving for one in slices)
+    return any(own_slice.cluster in excluded and own_slice.has_serving for own_slice in slices)
 
 
 def _source(change: SliceChange) -> str:
@@ -226,7 +226,7 @@ def _may_still_work(route: Route, cluster: str) -> bool:
 
 def _is_served(route: Route, slices: Sequence[OwnSlice], *, writes_local: bool) -> bool:
     """Whether clients reach a working endpoint before any of the writes."""
-    alive = {name for name, one in route.clusters.items() if one.reason not in _DEAD}
+    alive = {name for name, part in route.clusters.items() if part.reason not in _DEAD}
     return reaches(alive, route, slices, writes_local=writes_local)
 
 
@@ -236,4 +236,4 @@ def reaches(
     """Whether clients have a ready endpoint in one of ``clusters``. See :func:`ordered`."""
     if not writes_local and route.local in clusters and route.local in route.active:
         return True
-    return any(one.has_ready for one in slices if one.cluster in clusters)
+    return any(own_slice.has_ready for own_slice in slices if own_slice.cluster in clusters)

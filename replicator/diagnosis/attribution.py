@@ -26,9 +26,9 @@ class Suspect(NamedTuple):
         """The sorted names of all clusters at either end of the failing connections."""
         return sorted({name for path in self.paths for name in path})
 
-    def joins(self, one: str, other: str) -> bool:
+    def joins(self, cluster: str, other: str) -> bool:
         """Whether the failing connections include one between two clusters, in either direction."""
-        return (one, other) in self.paths or (other, one) in self.paths
+        return (cluster, other) in self.paths or (other, cluster) in self.paths
 
 
 def attribute(faulty: Collection[Path], working: Collection[Path]) -> Iterator[Suspect]:

@@ -79,11 +79,13 @@ class Sample(NamedTuple):
 
         Lists with the same count and the same names are assumed to describe the same set.
         """
-        distinct = {one for one in samples if one.size}
-        names = tuple(names_in_turns({name for one in distinct for name in one.names}))
-        complete = len(distinct) == 1 or all(one.size == len(one.names) for one in distinct)
-        size = max([len(names), *(one.size for one in distinct)])
-        return cls(size, names, complete and all(one.exact for one in distinct))
+        distinct = {sample for sample in samples if sample.size}
+        names = tuple(names_in_turns({name for sample in distinct for name in sample.names}))
+        complete = len(distinct) == 1 or all(
+            sample.size == len(sample.names) for sample in distinct
+        )
+        size = max([len(names), *(sample.size for sample in distinct)])
+        return cls(size, names, complete and all(sample.exact for sample in distinct))
 
     @property
     def is_complete(self) -> bool:

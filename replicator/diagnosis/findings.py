@@ -247,7 +247,7 @@ def _of_routes(status: Status, *, fault: bool) -> Iterator[Finding]:
         if group["fault"] != fault or group["outcome"] == "no_endpoints":
             continue
         names, text = named(group["services"]), group["message"].removesuffix(".")
-        if any(one["outputs"] != group["outputs"] for one in groups):
+        if any(other["outputs"] != group["outputs"] for other in groups):
             names += f" ({', '.join(group['outputs'])})"
         subject = f"{names}: {text[:1].lower()}{text[1:]}"
         lost = {name: cause for name, cause in group["causes"].items() if wording_of(cause).lost}
@@ -281,7 +281,9 @@ def _of_paths(status: Status, silent: set[str | None]) -> Iterator[Finding]:
 
 def _still_heard(status: Status) -> Iterator[str | None]:
     """Yield the clusters whose heartbeats still arrive, directly or through another cluster."""
-    down = {one.get("cluster"): one.get("unreachable_seconds") for one in status.get("peers") or []}
+    down = {
+        peer.get("cluster"): peer.get("unreachable_seconds") for peer in status.get("peers") or []
+    }
     for row in status.get("clusters") or []:
         name, age = row.get("cluster"), row.get("staleness_seconds") or 0
         # Without a direct connection a cluster counts as fresh for longer, even if it is gone.
@@ -292,23 +294,25 @@ def _still_heard(status: Status) -> Iterator[str | None]:
 
 def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
     routing = routing_of(status)
-    silent = {one.about for one in others if one.exit_status}.difference(_still_heard(status))
+    silent = {finding.about for finding in others if finding.exit_status}.difference(
+        _still_heard(status)
+    )
     yield from of_traces(status)
     yield from _of_routes(status, fault=True)
     yield from _of_paths(status, silent)
     yield from of_mtu(status)
-    for one in routing.get("warnings") or []:
-        if one["reason"] in TRACED_WARNINGS and "traces" in status:
+    for warning in routing.get("warnings") or []:
+        if warning["reason"] in TRACED_WARNINGS and "traces" in status:
             continue
-        message = f"{named(one['services'])}: {one['message'].removesuffix('.')}"
-        facts = Facts(harm=Harm.FAILING, services=Sample.of(one["services"]))
-        if one["reason"] in _OVERLAP_WARNINGS:
+        message = f"{named(warning['services'])}: {warning['message'].removesuffix('.')}"
+        facts = Facts(harm=Harm.FAILING, services=Sample.of(warning["services"]))
+        if warning["reason"] in _OVERLAP_WARNINGS:
             yield Symptom("addresses_overlap", message, facts=facts._replace(harm=Harm.AT_RISK))
-        elif one["reason"] == "SomeClientsHaveNoEndpoints":
+        elif warning["reason"] == "SomeClientsHaveNoEndpoints":
             yield Symptom("clients_without_endpoints", message, facts=facts)
-        elif one["reason"] == "PodsOutOfUse":
+        elif warning["reason"] == "PodsOutOfUse":
             yield Finding("pods_out_of_use", message, services=facts.services.names)
-        elif one["reason"] == "HostnameWithheld":
+        elif warning["reason"] == "HostnameWithheld":
             yield Finding("hostname_withheld", message, services=facts.services.names)
         else:
             yield Finding("service_warning", message, services=facts.services.names)
@@ -322,8 +326,10 @@ def _keyed(finding: Finding) -> Finding:
 def assess(status: Status) -> list[Finding]:
     """Return the distinct faults and warnings in a ``/v1/status`` document, most severe first."""
     others = list(_all(status))
-    found = {one.message: _keyed(one) for one in (*_of_routing(status, others), *others)}
-    return sorted(found.values(), key=lambda finding: -finding.exit_status)
+    by_message = {
+        finding.message: _keyed(finding) for finding in (*_of_routing(status, others), *others)
+    }
+    return sorted(by_message.values(), key=lambda finding: -finding.exit_status)
 
 
 def _possibly_down(status: Status) -> set[str | None]:
@@ -375,24 +381,26 @@ def _needs_node_agents(status: Status, *, drained: bool) -> bool:
     groups = routing_of(status).get("affected")
     if not groups:
         return drained
-    return any(one["outcome"] != "no_endpoints" and one["outputs"] != ["xds"] for one in groups)
+    return any(
+        group["outcome"] != "no_endpoints" and group["outputs"] != ["xds"] for group in groups
+    )
 
 
 def notices_of(status: Status) -> list[Finding]:
     """Return notes that are not faults: planned reroutes, drains, and failover that is off."""
     routing = routing_of(status)
-    found = list(_of_routes(status, fault=False))
+    notices = list(_of_routes(status, fault=False))
     if omitted := routing.get("affected_omitted"):
         message = f"affected services that are not listed: {omitted}"
-        found.append(
+        notices.append(
             Finding("services_affected", message, "see `replicator explain NAMESPACE/SERVICE`", 0)
         )
-    found += _of_restrictions(status)
-    found += untested_mtu(status)
-    drained = any(one.code == "cluster_excluded" for one in found)
+    notices += _of_restrictions(status)
+    notices += untested_mtu(status)
+    drained = any(notice.code == "cluster_excluded" for notice in notices)
     if _needs_node_agents(status, drained=drained):
         message = "only new connections move, and open ones stay: no node agents run here"
-        found.append(Finding("open_connections_stay", message))
+        notices.append(Finding("open_connections_stay", message))
     unverified: dict[str, list[str]] = {}
     paths = routing.get("paths") or []
     for path in paths:
@@ -401,9 +409,9 @@ def notices_of(status: Status) -> list[Finding]:
     for detail, names in unverified.items():
         clusters = "every remote cluster" if len(names) == len(paths) else ", ".join(names)
         message = f"automatic failover is off for {clusters}: {detail}"
-        found.append(Finding("failover_off", message))
-    found += _of_fallback(status)
-    return [_keyed(one) for one in found]
+        notices.append(Finding("failover_off", message))
+    notices += _of_fallback(status)
+    return [_keyed(notice) for notice in notices]
 
 
 def _of_fallback(status: Status) -> Iterator[Finding]:
@@ -429,8 +437,8 @@ def with_findings(status: Status) -> Json:
     """Add the findings and notices to a status document."""
     return {
         **status,
-        "findings": [one.to_json() for one in assess(status)],
-        "notices": [one.to_json() for one in notices_of(status)],
+        "findings": [finding.to_json() for finding in assess(status)],
+        "notices": [notice.to_json() for notice in notices_of(status)],
     }
 
 

@@ -35,18 +35,25 @@ _HEAVY_LOSS = 30
 """From this percentage, loss can make single services and endpoints fail their probes."""
 
 
-def group(reports: Reports, found: Mapping[Finding, list[str]]) -> list[RootCause]:
+def group(reports: Reports, findings: Mapping[Finding, list[str]]) -> list[RootCause]:
     """Group the findings of all clusters by root cause, so that ``doctor`` shows each fault once.
 
-    ``found`` adds findings that no agent reports, such as failed queries. Each pass takes findings,
-    which later passes no longer see, and can assign them only to causes that exist by then. Wide
-    causes therefore come before the narrow ones that they can explain. No finding is dropped.
+    ``findings`` adds findings that no agent reports, such as failed queries. Each pass takes
+    findings, which later passes no longer see, and can assign them only to causes that exist by
+    then. Wide causes therefore come before the narrow ones that they can explain. No finding is
+    dropped.
     """
     views = answered(reports)
     reported = [(name, finding) for name in views for finding in views[name].findings]
     known = {finding.key for _, finding in reported}
-    reported += [(found[finding][0], finding) for finding in found if finding.key not in known]
-    seen = [each for name, finding in reported for each in _observations(name, finding, reports)]
+    reported += [
+        (findings[finding][0], finding) for finding in findings if finding.key not in known
+    ]
+    seen = [
+        observation
+        for name, finding in reported
+        for observation in _observations(name, finding, reports)
+    ]
     grouper = _Grouper(views, seen)
 
     # 1. Faults between clusters. TLS is first, or its failures would count as plain lost links.
@@ -89,21 +96,21 @@ def _observations(observer: str, finding: Finding, reports: Reports) -> Iterator
         yield Observation(observer, finding, facts._replace(cluster=cluster))
 
 
-def _path_kind(one: Observation) -> Kind | None:
-    return one.kind if one.facts.cluster else None
+def _path_kind(observation: Observation) -> Kind | None:
+    return observation.kind if observation.facts.cluster else None
 
 
-def _repeats(other: Observation, traced: Observation, found: Trace) -> bool:
+def _repeats(other: Observation, traced: Observation, trace: Trace) -> bool:
     """Whether ``other`` only repeats why, as the same agent says, a service has no endpoint."""
     if other.observer != traced.observer:
         return False
-    if found.step == Step.NOT_WRITTEN:
+    if trace.step == Step.NOT_WRITTEN:
         return other.finding.has(Trait.BLOCKS_WRITES)
     if other.kind is Kind.FAMILY and not (
-        other.facts.cluster in found.clusters and other.facts.family in found.clients
+        other.facts.cluster in trace.clusters and other.facts.family in trace.clients
     ):
         return False
-    repeats = found.step == Step.REFUSED and other.kind in {Kind.UNVERIFIED, Kind.FAMILY}
+    repeats = trace.step == Step.REFUSED and other.kind in {Kind.UNVERIFIED, Kind.FAMILY}
     return repeats and other.facts.services.within(traced.facts.services)
 
 
@@ -130,18 +137,27 @@ class _Grouper:
     def __init__(self, views: Mapping[str, Diagnosis], seen: list[Observation]) -> None:
         self._views, self._unassigned = views, seen
         self._named: dict[object, RootCause] = {}
-        self._faulty_links = {one.path for one in seen if _path_kind(one) in _LINKS}
+        self._faulty_links = {
+            observation.path for observation in seen if _path_kind(observation) in _LINKS
+        }
         self.causes: list[RootCause] = []
 
     def _take(self, chosen: Iterable[Observation]) -> list[Observation]:
         taken = list(chosen)
         gone = set(taken)
-        self._unassigned = [one for one in self._unassigned if one not in gone]
+        self._unassigned = [
+            observation for observation in self._unassigned if observation not in gone
+        ]
         return taken
 
     def _take_coded(self, *codes: Code) -> list[Observation]:
         """Remove and return the unassigned findings with these codes, in the order of the codes."""
-        return self._take(one for code in codes for one in self._unassigned if one.code == code)
+        return self._take(
+            observation
+            for code in codes
+            for observation in self._unassigned
+            if observation.code == code
+        )
 
     def _cause_named(self, name: object, kind: Kind, suspect: Suspect) -> RootCause:
         if name not in self._named:
@@ -150,7 +166,7 @@ class _Grouper:
         return self._named[name]
 
     def _of_kind(self, kinds: Collection[Kind]) -> list[RootCause]:
-        return [one for one in self.causes if one.kind in kinds]
+        return [cause for cause in self.causes if cause.kind in kinds]
 
     def _cause_on_path(self, path: Path, kinds: Collection[Kind]) -> RootCause | None:
         """Return a known cause of these kinds for a failure from one cluster to another.
@@ -160,9 +176,9 @@ class _Grouper:
         """
         groups, (source, target) = self._of_kind(kinds), path
         matches = (
-            *(one for one in groups if one.suspect.blamed == target),
-            *(one for one in groups if one.suspect.joins(source, target)),
-            *(one for one in groups if one.suspect.blamed == source),
+            *(cause for cause in groups if cause.suspect.blamed == target),
+            *(cause for cause in groups if cause.suspect.joins(source, target)),
+            *(cause for cause in groups if cause.suspect.blamed == source),
         )
         return matches[0] if matches else None
 
@@ -184,16 +200,24 @@ class _Grouper:
         An agent that finds several peers' certificates expired blames none: its clock could be
         wrong.
         """
-        rejections = [one for one in self._unassigned if _path_kind(one) is Kind.REJECTED]
-        expired = {one.path for one in rejections if has_expired(one)}
+        rejections = [
+            observation
+            for observation in self._unassigned
+            if _path_kind(observation) is Kind.REJECTED
+        ]
+        expired = {observation.path for observation in rejections if has_expired(observation)}
         # If an agent's own clock is wrong, the certificates of all its peers seem expired.
         holders = {to for at, to in expired if sum(at == other for other, _ in expired) == 1}
         own = self._take(
-            o for o in self._unassigned if o.code == "certificate_ends" and has_expired(o)
+            observation
+            for observation in self._unassigned
+            if observation.code == "certificate_ends" and has_expired(observation)
         )
-        for holder in sorted(holders | {one.observer for one in own}):
-            evidence = [one for one in own if one.observer == holder]
-            evidence += self._take(o for o in rejections if o.path[1] == holder)
+        for holder in sorted(holders | {observation.observer for observation in own}):
+            evidence = [observation for observation in own if observation.observer == holder]
+            evidence += self._take(
+                observation for observation in rejections if observation.path[1] == holder
+            )
             if evidence:
                 self._cause_named(
                     (Kind.REJECTED, holder), Kind.REJECTED, _blaming(holder)
@@ -202,20 +226,26 @@ class _Grouper:
     def _working(self, kind: Kind, seen: list[Observation]) -> set[Path]:
         """Return the (source, target) pairs of clusters known to be free of this kind of fault."""
         views = self._views
-        if kind in _LINKS or all(one.code == "link_mtu" for one in seen):
+        if kind in _LINKS or all(observation.code == "link_mtu" for observation in seen):
             links = {(name, peer) for name in views for peer in views[name].linked}
-            faulty = {*self._faulty_links, *(one.path for one in seen)}
+            faulty = {*self._faulty_links, *(observation.path for observation in seen)}
             links = {path for path in links if path not in faulty and path[::-1] not in faulty}
             return links | {(target, source) for source, target in links}
         return {(name, other) for name in views for other in views[name].reached}
 
     def add_path_faults(self, kind: Kind) -> None:
         """Assign one kind of failure between clusters to a known wider cause, or to a new one."""
-        seen = self._take(one for one in self._unassigned if _path_kind(one) is kind)
-        for suspect in attribute({one.path for one in seen}, self._working(kind, seen)):
-            members = [one for one in seen if one.path in suspect.paths]
+        seen = self._take(
+            observation for observation in self._unassigned if _path_kind(observation) is kind
+        )
+        for suspect in attribute(
+            {observation.path for observation in seen}, self._working(kind, seen)
+        ):
+            members = [observation for observation in seen if observation.path in suspect.paths]
             wider = self._of_kind(_EXPLAINED_BY[kind])
-            if cause := next((one for one in wider if self._absorbs(one, suspect, kind)), None):
+            if cause := next(
+                (candidate for candidate in wider if self._absorbs(candidate, suspect, kind)), None
+            ):
                 cause.effects += members
             else:
                 located = suspect._replace(blamed=suspect.blamed or self._refusing(members))
@@ -223,10 +253,21 @@ class _Grouper:
 
     def _refusing(self, seen: list[Observation]) -> str:
         """Return the cluster that refuses all these probes and its own agent's too, if any."""
-        local = (one for one in self._unassigned if one.observer == one.facts.cluster)
-        own = {o.observer for o in local if o.code == "service_unreachable" and o.facts.refused}
+        local = (
+            observation
+            for observation in self._unassigned
+            if observation.observer == observation.facts.cluster
+        )
+        own = {
+            observation.observer
+            for observation in local
+            if observation.code == "service_unreachable" and observation.facts.refused
+        }
         cluster = seen[0].facts.cluster
-        is_refused = all(one.facts.refused and one.facts.cluster == cluster for one in seen)
+        is_refused = all(
+            observation.facts.refused and observation.facts.cluster == cluster
+            for observation in seen
+        )
         return cluster if is_refused and cluster in own else ""
 
     def _absorbs(self, cause: RootCause, suspect: Suspect, kind: Kind) -> bool:
@@ -254,36 +295,50 @@ class _Grouper:
     def add_api_server_faults(self) -> None:
         """Create a cause for each agent that has trouble with its API server."""
         for code in codes_of(Kind.API_SERVER):
-            chosen = (one for one in self._unassigned if one.code == code)
-            for one in self._take(one for one in chosen if one.observer in self._views):
-                name = Kind.API_SERVER, one.observer
-                self._cause_named(name, Kind.API_SERVER, _blaming(one.observer)).evidence.append(
-                    one
-                )
+            chosen = (observation for observation in self._unassigned if observation.code == code)
+            for observation in self._take(
+                candidate for candidate in chosen if candidate.observer in self._views
+            ):
+                name = Kind.API_SERVER, observation.observer
+                self._cause_named(
+                    name, Kind.API_SERVER, _blaming(observation.observer)
+                ).evidence.append(observation)
         for cause in self._of_kind([Kind.API_SERVER]):
-            own = (one for one in self._unassigned if one.observer == cause.suspect.blamed)
-            cause.effects += self._take(one for one in own if one.finding.has(Trait.API_EFFECT))
+            own = (
+                observation
+                for observation in self._unassigned
+                if observation.observer == cause.suspect.blamed
+            )
+            cause.effects += self._take(
+                observation for observation in own if observation.finding.has(Trait.API_EFFECT)
+            )
 
     def add_publishing_faults(self) -> None:
         """Create a cause for each running agent whose journal fails, or that cannot publish."""
-        for one in self._take_coded("journal_failing"):
-            name = _UNPUBLISHED, one.observer
+        for failure in self._take_coded("journal_failing"):
+            name = _UNPUBLISHED, failure.observer
             cause = self._cause_named(name, Kind.OTHER, _blaming(""))
-            cause.evidence.append(one)
-            own = (other for other in self._unassigned if other.observer == one.observer)
-            cause.effects += self._take(o for o in own if o.code == "checkpoint_failing")
-        for one in self._take_coded("not_publishing"):
-            name = _UNPUBLISHED, one.facts.cluster
-            known = self._named.get((Kind.API_SERVER, one.facts.cluster)) or self._named.get(name)
+            cause.evidence.append(failure)
+            own = (other for other in self._unassigned if other.observer == failure.observer)
+            cause.effects += self._take(
+                observation for observation in own if observation.code == "checkpoint_failing"
+            )
+        for observation in self._take_coded("not_publishing"):
+            name = _UNPUBLISHED, observation.facts.cluster
+            known = self._named.get(
+                (Kind.API_SERVER, observation.facts.cluster)
+            ) or self._named.get(name)
             if known:
-                known.effects.append(one)
+                known.effects.append(observation)
             else:
-                self._cause_named(name, Kind.OTHER, _blaming("")).evidence.append(one)
+                self._cause_named(name, Kind.OTHER, _blaming("")).evidence.append(observation)
 
     def assign_link_effects(self) -> None:
         """Assign missing or late updates from a cluster to the fault that cuts off its agent."""
         effects = (
-            s for s in self._unassigned if s.finding.has(Trait.LINK_EFFECT) and s.facts.cluster
+            observation
+            for observation in self._unassigned
+            if observation.finding.has(Trait.LINK_EFFECT) and observation.facts.cluster
         )
         # A lost cluster can start the cause that explains the other effects.
         for seen in sorted(effects, key=lambda seen: not seen.finding.has(Trait.GONE)):
@@ -301,31 +356,39 @@ class _Grouper:
         The agent of ``asker`` sent the queries. One can fail before any agent reports the loss.
         """
         unlinked = []
-        for one in [one for one in self._unassigned if one.observer not in self._views]:
-            if cause := self._cause_on_path((one.observer, one.observer), _BREAK_LINKS):
-                cause.effects += self._take([one])
-            elif one.code in {"no_link", "silent"} and asker in self._views:
-                self._take([one])
-                unlinked.append(Observation(asker, one.finding, Facts(one.observer)))
+        for observation in [
+            candidate for candidate in self._unassigned if candidate.observer not in self._views
+        ]:
+            if cause := self._cause_on_path(
+                (observation.observer, observation.observer), _BREAK_LINKS
+            ):
+                cause.effects += self._take([observation])
+            elif observation.code in {"no_link", "silent"} and asker in self._views:
+                self._take([observation])
+                unlinked.append(
+                    Observation(asker, observation.finding, Facts(observation.observer))
+                )
         for suspect in attribute(
-            {one.path for one in unlinked}, self._working(Kind.LINK, unlinked)
+            {observation.path for observation in unlinked}, self._working(Kind.LINK, unlinked)
         ):
-            members = [one for one in unlinked if one.path in suspect.paths]
+            members = [observation for observation in unlinked if observation.path in suspect.paths]
             if cause := self._cause_on_path((asker, asker), _BREAK_LINKS):
                 cause.effects += members
             else:
                 self._cause_named((Kind.LINK, suspect), Kind.LINK, suspect).evidence += members
 
-    def _cause_of_silence(self, one: Observation) -> RootCause | None:
+    def _cause_of_silence(self, observation: Observation) -> RootCause | None:
         """Return the known cause that stops a cluster's direct or relayed updates to an agent."""
-        cause = self._cause_on_path(one.path, _BREAK_LINKS)
-        cause = cause or self._named.get((Kind.API_SERVER, one.facts.cluster))
-        cause = cause or self._named.get((_UNPUBLISHED, one.facts.cluster))
-        if cause or not one.finding.has(Trait.UNHEARD):
+        cause = self._cause_on_path(observation.path, _BREAK_LINKS)
+        cause = cause or self._named.get((Kind.API_SERVER, observation.facts.cluster))
+        cause = cause or self._named.get((_UNPUBLISHED, observation.facts.cluster))
+        if cause or not observation.finding.has(Trait.UNHEARD):
             return cause
         for other in self._of_kind(_BREAK_LINKS):
-            lost = {m.path for m in other.members if _path_kind(m) in _LINKS}
-            if any(one.observer in path or one.facts.cluster in path for path in lost):
+            lost = {member.path for member in other.members if _path_kind(member) in _LINKS}
+            if any(
+                observation.observer in path or observation.facts.cluster in path for path in lost
+            ):
                 return other
         return None
 
@@ -344,29 +407,31 @@ class _Grouper:
                     other for other in self._unassigned if _repeats(other, seen, traced[seen])
                 )
                 continue
-            for found, services in split_by_export_cause(
+            for trace, services in split_by_export_cause(
                 traced[seen], seen.facts.services, unexported
             ).items():
-                part = seen._replace(facts=seen.facts._replace(trace=found, services=services))
-                wider = dict.fromkeys(filter(None, self._cutting_off(seen.observer, found)))
+                part = seen._replace(facts=seen.facts._replace(trace=trace, services=services))
+                wider = dict.fromkeys(filter(None, self._cutting_off(seen.observer, trace)))
                 for cause in wider:
                     cause.effects.append(part)
                 if not wider:
-                    name = Step.NO_PODS if is_idle(found) else found._replace(details=())
+                    name = Step.NO_PODS if is_idle(trace) else trace._replace(details=())
                     cause = self._cause_named(name, Kind.UNSERVED, _blaming(""))
                     cause.evidence.append(part)
                     cause.effects += self._take(
-                        o for o in self._unassigned if _repeats(o, part, found)
+                        observation
+                        for observation in self._unassigned
+                        if _repeats(observation, part, trace)
                     )
 
-    def _cutting_off(self, observer: str, found: Trace) -> Iterator[RootCause | None]:
-        for cluster in found.clusters:
+    def _cutting_off(self, observer: str, trace: Trace) -> Iterator[RootCause | None]:
+        for cluster in trace.clusters:
             api_server = self._named.get((Kind.API_SERVER, cluster))
-            if found.step == Step.NOT_WRITTEN:
+            if trace.step == Step.NOT_WRITTEN:
                 yield api_server
-            elif found.step == Step.NOT_HEARD:
+            elif trace.step == Step.NOT_HEARD:
                 yield self._cause_on_path((observer, cluster), _BREAK_LINKS) or api_server
-            elif found.step == Step.UNREACHABLE:
+            elif trace.step == Step.UNREACHABLE:
                 yield self._cause_on_path((observer, cluster), [Kind.PODS_UNREACHABLE])
 
     # ---- faults within a cluster ---------------------------------------------------------------
@@ -375,19 +440,23 @@ class _Grouper:
         """Group the zones, nodes and services that fail probes by cluster, widest first."""
         verdicts = self._take_coded(*_PART_CODES)
         # Observers with a working path come first: what they see fail, no path outage explains.
-        for one in sorted(
+        for observation in sorted(
             verdicts, key=lambda seen: self._unreachable_path_behind(seen) is not None
         ):
-            if cause := self._wider_cause(one):
-                cause.effects.append(one)
+            if cause := self._wider_cause(observation):
+                cause.effects.append(observation)
                 continue
-            name = one.code, one.facts.cluster
-            self._cause_named(name, one.kind, _blaming(one.facts.cluster)).evidence.append(one)
-        for one in self._take_coded(*codes_of(Kind.UNVERIFIED)):
-            self._cause_named(Kind.UNVERIFIED, Kind.UNVERIFIED, _blaming("")).evidence.append(one)
-        for one in self._take_coded(*codes_of(Kind.FAMILY)):
-            fault = one.facts.family, one.finding.reason, one.facts.harm
-            self._cause_named(fault, Kind.FAMILY, _blaming("")).evidence.append(one)
+            name = observation.code, observation.facts.cluster
+            self._cause_named(
+                name, observation.kind, _blaming(observation.facts.cluster)
+            ).evidence.append(observation)
+        for observation in self._take_coded(*codes_of(Kind.UNVERIFIED)):
+            self._cause_named(Kind.UNVERIFIED, Kind.UNVERIFIED, _blaming("")).evidence.append(
+                observation
+            )
+        for observation in self._take_coded(*codes_of(Kind.FAMILY)):
+            fault = observation.facts.family, observation.finding.reason, observation.facts.harm
+            self._cause_named(fault, Kind.FAMILY, _blaming("")).evidence.append(observation)
 
     def _unreachable_path_behind(self, seen: Observation) -> RootCause | None:
         """Return the outage between clusters that would explain a failing zone, node or pod.
@@ -403,46 +472,51 @@ class _Grouper:
                 return None
         return self._cause_on_path(seen.path, [Kind.PODS_UNREACHABLE])
 
-    def _wider_cause(self, one: Observation) -> RootCause | None:
+    def _wider_cause(self, observation: Observation) -> RootCause | None:
         """Return a known cause that explains a failing zone, node or service, such as an outage."""
-        facts = one.facts
-        if cause := self._unreachable_path_behind(one):
+        facts = observation.facts
+        if cause := self._unreachable_path_behind(observation):
             return cause
         for kind, place in PLACES.items():
-            if (code := codes_of(kind)[0]) == one.code:
+            if (code := codes_of(kind)[0]) == observation.code:
                 break
             cause = self._named.get((code, facts.cluster))
             if cause and getattr(facts, place).within(union_of(cause.evidence, place)):
                 return cause
-        if one.kind is not Kind.SERVICE or one.observer == facts.cluster:
+        if observation.kind is not Kind.SERVICE or observation.observer == facts.cluster:
             return None
-        cause = self._cause_on_path(one.path, [Kind.LOSS])
+        cause = self._cause_on_path(observation.path, [Kind.LOSS])
         if cause and any(other.facts.percent >= _HEAVY_LOSS for other in cause.evidence):
             return cause
         # The pods of a silent cluster come and go, while its endpoints stay as they were.
         for cause in self.causes:
-            silent = (m for m in cause.members if m.finding.has(Trait.UNHEARD))
+            silent = (member for member in cause.members if member.finding.has(Trait.UNHEARD))
             is_gone = cause.kind in _LINKS and cause.suspect.blamed == facts.cluster
             # Without any link, no relay delivers the cluster's new pods either.
-            is_cut_off = not self._views[one.observer].linked and any(
-                seen.kind in _LINKS and set(seen.path) == set(one.path) for seen in cause.evidence
+            is_cut_off = not self._views[observation.observer].linked and any(
+                seen.kind in _LINKS and set(seen.path) == set(observation.path)
+                for seen in cause.evidence
             )
-            if is_gone or is_cut_off or any(other.path == one.path for other in silent):
+            if is_gone or is_cut_off or any(other.path == observation.path for other in silent):
                 return cause
         return None
 
     def add_client_node_faults(self) -> None:
         """Create a cause for clients' nodes that cannot reach a cluster which other nodes reach."""
-        for one in self._take_coded("node_without_route"):
-            dead = self._named.get(("node_unreachable", one.observer))
-            if dead and one.facts.nodes.within(union_of(dead.evidence, "nodes")):
-                dead.effects.append(one)
+        for observation in self._take_coded("node_without_route"):
+            dead = self._named.get(("node_unreachable", observation.observer))
+            if dead and observation.facts.nodes.within(union_of(dead.evidence, "nodes")):
+                dead.effects.append(observation)
                 continue
-            cause = self._cause_named((one.code, one.observer), Kind.OTHER, _blaming(""))
-            cause.evidence.append(one)
+            cause = self._cause_named(
+                (observation.code, observation.observer), Kind.OTHER, _blaming("")
+            )
+            cause.evidence.append(observation)
             # Other nodes get through, so a leader that alone does not is on such a node.
-            unreachable = self._cause_on_path(one.path, [Kind.PODS_UNREACHABLE])
-            if unreachable and {other.observer for other in unreachable.evidence} == {one.observer}:
+            unreachable = self._cause_on_path(observation.path, [Kind.PODS_UNREACHABLE])
+            if unreachable and {other.observer for other in unreachable.evidence} == {
+                observation.observer
+            }:
                 cause.effects += unreachable.members
                 self.causes.remove(unreachable)
 
@@ -451,25 +525,27 @@ class _Grouper:
         routes = self._take_coded(
             "services_affected", "traffic_to_suspect_cluster", "traffic_to_failing_members"
         )
-        for one in self._take_coded(*codes_of(Kind.CLOCK)):
-            self._cause_named(Kind.CLOCK, Kind.CLOCK, _blaming("")).evidence.append(one)
+        for observation in self._take_coded(*codes_of(Kind.CLOCK)):
+            self._cause_named(Kind.CLOCK, Kind.CLOCK, _blaming("")).evidence.append(observation)
         first: dict[str, str] = {}
-        for one in self._take(self._unassigned):
-            where = one.finding.about or first.setdefault(one.finding.key, one.observer)
-            own = one.finding.key if one.finding.has(Trait.OWN_ENTRY) else ""
-            name = one.code, where if one.finding.exit_status else own
-            self._cause_named(name, Kind.OTHER, _blaming("")).evidence.append(one)
-        for one in routes:
-            causes = list(dict.fromkeys(self._causes_of_route(one)))
+        for observation in self._take(self._unassigned):
+            where = observation.finding.about or first.setdefault(
+                observation.finding.key, observation.observer
+            )
+            own = observation.finding.key if observation.finding.has(Trait.OWN_ENTRY) else ""
+            name = observation.code, where if observation.finding.exit_status else own
+            self._cause_named(name, Kind.OTHER, _blaming("")).evidence.append(observation)
+        for observation in routes:
+            causes = list(dict.fromkeys(self._causes_of_route(observation)))
             for cause in causes:
-                cause.effects.append(one)
+                cause.effects.append(observation)
             for cause in self._of_kind([Kind.NODE, Kind.SERVICE]):
                 if cause not in causes:
-                    cause.effects += _also_moved_by(cause, one)
+                    cause.effects += _also_moved_by(cause, observation)
             if not causes:
                 self._cause_named(
-                    (one.code, one.observer), Kind.OTHER, _blaming("")
-                ).evidence.append(one)
+                    (observation.code, observation.observer), Kind.OTHER, _blaming("")
+                ).evidence.append(observation)
 
     def merge_outdated_pods(self) -> None:
         """Treat a cluster's unreachable pods as an effect of a rejected connection to its agent.
@@ -500,12 +576,12 @@ class _Grouper:
             wanted = [(route.facts.cluster, ("cluster_unreachable", *_PART_CODES, "packet_loss"))]
         for cluster, codes in wanted:
             matches = [
-                (not _shares_services(route, one), codes.index(one.code), number)
+                (not _shares_services(route, member), codes.index(member.code), number)
                 for number, cause in enumerate(self.causes)
-                for one in cause.members
-                if one.code in codes
-                and one.observer == route.observer
-                and one.facts.cluster in {cluster, ""}
+                for member in cause.members
+                if member.code in codes
+                and member.observer == route.observer
+                and member.facts.cluster in {cluster, ""}
             ]
             if matches:
                 yield self.causes[min(matches)[-1]]
@@ -531,5 +607,5 @@ def _also_moved_by(cause: RootCause, route: Observation) -> Iterator[Observation
         yield route._replace(facts=route.facts._replace(services=shared))
 
 
-def _shares_services(one: Observation, other: Observation) -> bool:
-    return not set(one.facts.services.names).isdisjoint(other.facts.services.names)
+def _shares_services(observation: Observation, other: Observation) -> bool:
+    return not set(observation.facts.services.names).isdisjoint(other.facts.services.names)

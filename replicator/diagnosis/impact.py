@@ -26,8 +26,12 @@ Impact = dict[Harm, Affected]
 
 def unable_to_write(groups: Collection[RootCause]) -> set[str]:
     """Return the clusters whose agents report failing writes, such as of EndpointSlices."""
-    members = (one for cause in groups for one in cause.members)
-    return {one.observer for one in members if one.finding.has(Trait.BLOCKS_WRITES)}
+    members = (observation for cause in groups for observation in cause.members)
+    return {
+        observation.observer
+        for observation in members
+        if observation.finding.has(Trait.BLOCKS_WRITES)
+    }
 
 
 def impact_of(cause: RootCause, unwritten: Collection[str]) -> Impact:
@@ -37,21 +41,23 @@ def impact_of(cause: RootCause, unwritten: Collection[str]) -> Impact:
     have rerouted counts as at risk instead of served.
     """
     levels = defaultdict[Harm, list[Observation]](list)
-    for one in cause.members:
-        harm = one.facts.harm
-        if harm and one.facts.services.size:
-            stuck = harm is Harm.SERVED and one.observer in unwritten
-            levels[Harm.AT_RISK if stuck else harm].append(one)
+    for observation in cause.members:
+        harm = observation.facts.harm
+        if harm and observation.facts.services.size:
+            stuck = harm is Harm.SERVED and observation.observer in unwritten
+            levels[Harm.AT_RISK if stuck else harm].append(observation)
     impact: Impact = {}
     worse = Sample()
     for harm in sorted(levels, reverse=True):
         # Services that this level shares with worse ones cancel out in the difference.
-        members = [one for level in levels if level >= harm for one in levels[level]]
+        members = [
+            observation for level in levels if level >= harm for observation in levels[level]
+        ]
         total = Sample.union(_services(members))
         if total.size > worse.size:
             names = tuple(names_in_turns(set(total.names) - set(worse.names)))
             size = total.size - worse.size
-            clients = sorted({one.observer for one in levels[harm]})
+            clients = sorted({observation.observer for observation in levels[harm]})
             impact[harm] = Affected(Sample(size, names[:size], total.exact), clients)
         worse = total
     return impact
@@ -64,14 +70,16 @@ def _services(members: list[Observation]) -> Iterator[Sample]:
     share a service, so their counts are added up.
     """
     routes = defaultdict[tuple[str, str], list[Sample]](list)
-    for one in members:
-        for output in one.facts.outputs:
-            routes[one.observer, output].append(one.facts.services)
-        if not one.facts.outputs:
-            yield one.facts.services
+    for observation in members:
+        for output in observation.facts.outputs:
+            routes[observation.observer, output].append(observation.facts.services)
+        if not observation.facts.outputs:
+            yield observation.facts.services
     for samples in routes.values():
-        names = tuple(sorted({name for one in samples for name in one.names}))
-        yield Sample(sum(one.size for one in samples), names, all(one.exact for one in samples))
+        names = tuple(sorted({name for sample in samples for name in sample.names}))
+        yield Sample(
+            sum(sample.size for sample in samples), names, all(sample.exact for sample in samples)
+        )
 
 
 def stranded_by_drain(cluster: str, reports: Reports) -> Sample | None:

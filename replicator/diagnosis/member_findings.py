@@ -42,7 +42,9 @@ def members_cure(cluster: str, pods: Sample, lost: Sequence[str]) -> str:
     cure = f"repair {pods.listed() or 'those members'} or the network to {cluster}"
     cure += "; clients of a second Service avoid dead members"
     if lost:
-        drains = (shlex.join(("replicator", "drain", cluster, "--service", one)) for one in lost)
+        drains = (
+            shlex.join(("replicator", "drain", cluster, "--service", service)) for service in lost
+        )
         commands = ", ".join(f"`{command}`" for command in drains)
         cure += f"; if no cluster can reach any of the service's members there, {commands} "
         cure += "removes their names until you undrain it"

@@ -71,8 +71,12 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
     derived again, because their JSON lacks the details that grouping by cause needs. Reported
     findings with other codes, as from a newer agent, are kept.
     """
-    version, reported, found = str(status["agent"]["version"]), findings_of(status), assess(status)
-    codes = {one.code for one in found}
+    version, reported, assessed = (
+        str(status["agent"]["version"]),
+        findings_of(status),
+        assess(status),
+    )
+    codes = {finding.code for finding in assessed}
     paths = {str(row["cluster"]): row for row in routing_of(status).get("paths") or []}
     peers, members = status.get("peers") or [], routing_of(status).get("members") or []
     reached = frozenset(name for name, row in paths.items() if row["state"] == "reachable")
@@ -80,7 +84,7 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
     chosen = {row.get("cluster") for row in peers if row.get("state") != "not_chosen"}
     return Diagnosis(
         version,
-        [*found, *(one for one in reported if one.code not in codes)],
+        [*assessed, *(finding for finding in reported if finding.code not in codes)],
         notices_of(status),
         frozenset(str(row.get("cluster")) for row in peers if row.get("state") == "connected"),
         reached,
@@ -106,7 +110,7 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
 
 def answered(reports: Reports) -> dict[str, Diagnosis]:
     """Return the reports of the agents that answered the status query of ``doctor``, by cluster."""
-    return {name: one for name, one in reports.items() if isinstance(one, Diagnosis)}
+    return {name: report for name, report in reports.items() if isinstance(report, Diagnosis)}
 
 
 def with_unasked(reports: Reports, clusters: Iterable[str]) -> Reports:
@@ -118,13 +122,13 @@ def with_unasked(reports: Reports, clusters: Iterable[str]) -> Reports:
 def cross_checked(reports: Reports) -> Reports:
     """Withhold each agent's advice to undrain a cluster whose pods any agent cannot reach."""
     views, checked = answered(reports), dict(reports)
-    findings = (one for view in views.values() for one in view.findings)
-    down = {one.about for one in findings if one.code == "cluster_unreachable"}
+    findings = (finding for view in views.values() for finding in view.findings)
+    down = {finding.about for finding in findings if finding.code == "cluster_unreachable"}
     for name, view in views.items():
         checked[name] = replace(
             view,
-            findings=[without_undrain(one, down) for one in view.findings],
-            notices=[without_undrain(one, down) for one in view.notices],
+            findings=[without_undrain(finding, down) for finding in view.findings],
+            notices=[without_undrain(notice, down) for notice in view.notices],
         )
     return checked
 
@@ -167,16 +171,16 @@ def examine(reports: Reports) -> dict[Finding, list[str]]:
     """
     views = answered(reports)
     versions: dict[str, list[str]] = {}
-    for cluster, one in views.items():
-        versions.setdefault(one.version, []).append(cluster)
-    found = merge({name: one.findings for name, one in views.items()})
-    explained = {finding.about for finding in found}.union(unchecked(reports))
+    for cluster, view in views.items():
+        versions.setdefault(view.version, []).append(cluster)
+    findings = merge({name: view.findings for name, view in views.items()})
+    explained = {finding.about for finding in findings}.union(unchecked(reports))
     for cluster, result in reports.items():
         if isinstance(result, ReplicatorError) and cluster not in explained:
             message = f"no answer: {result.message}"
-            found[Finding(result.code, message, result.cure, key=f"query {cluster}")] = [cluster]
+            findings[Finding(result.code, message, result.cure, key=f"query {cluster}")] = [cluster]
     if len(versions) > 1:
         ordered = sorted(versions, key=natural_order)
-        text = "; ".join(f"{one} in {', '.join(versions[one])}" for one in ordered)
-        found[Finding("versions_differ", f"versions differ: {text}")] = ["all"]
-    return found | differing_bundles({name: view.tls for name, view in views.items()})
+        text = "; ".join(f"{version} in {', '.join(versions[version])}" for version in ordered)
+        findings[Finding("versions_differ", f"versions differ: {text}")] = ["all"]
+    return findings | differing_bundles({name: view.tls for name, view in views.items()})

@@ -39,10 +39,10 @@ def of_traces(status: Status) -> Iterator[Finding]:
         since = min((times[name] for name in services.names if name in times), default=0)
         yield _unserved(Trace.of(row), services, since)
     for row in traces["unprotected"]:
-        found, services = Trace.of(row), _services(row)
-        message = f"{services.listed()}: {found.prediction()}"
-        facts = Facts(services=services._replace(exact=services.size < MAX_TRACED), trace=found)
-        yield Symptom("service_warning", message, found.cure, facts=facts)
+        trace, services = Trace.of(row), _services(row)
+        message = f"{services.listed()}: {trace.prediction()}"
+        facts = Facts(services=services._replace(exact=services.size < MAX_TRACED), trace=trace)
+        yield Symptom("service_warning", message, trace.cure, facts=facts)
     if untraced := traces["untraced"]:
         message = f"services that may have no endpoint but were not traced: {untraced}"
         yield Finding(
@@ -56,11 +56,11 @@ def _services(row: TraceRow) -> Sample:
     return Sample(len(row["services"]), tuple(names_in_turns(row["services"])))
 
 
-def _unserved(found: Trace, services: Sample, since_ns: int) -> Finding:
-    code: Code = "clients_without_endpoints" if found.clients else "services_affected"
-    message = f"{services.listed()}: {found.sentence()}"
-    facts = Facts(since_ns=since_ns, harm=Harm.FAILING, services=services, trace=found)
-    return Symptom(code, message, found.cure, int(found.fault), facts=facts)
+def _unserved(trace: Trace, services: Sample, since_ns: int) -> Finding:
+    code: Code = "clients_without_endpoints" if trace.clients else "services_affected"
+    message = f"{services.listed()}: {trace.sentence()}"
+    facts = Facts(since_ns=since_ns, harm=Harm.FAILING, services=services, trace=trace)
+    return Symptom(code, message, trace.cure, int(trace.fault), facts=facts)
 
 
 def unexported_of(status: Status) -> dict[str, Trace | None] | None:
@@ -74,15 +74,15 @@ def unexported_of(status: Status) -> dict[str, Trace | None] | None:
 
 
 def split_by_export_cause(
-    found: Trace, services: Sample, unexported: Unexported
+    trace: Trace, services: Sample, unexported: Unexported
 ) -> dict[Trace, Sample]:
     """Group services that lack endpoints by cause, using other clusters' reasons not to export.
 
-    ``found`` is the cause that the clients' agent gave for all ``services``. ``unexported`` says,
+    ``trace`` is the cause that the clients' agent gave for all ``services``. ``unexported`` says,
     by cluster and service, why a Service is not exported.
     """
-    if not found.not_exporting:
-        return {found: services}
+    if not trace.not_exporting:
+        return {trace: services}
     names = defaultdict[Trace, list[str]](list)
     for service in services.names:
         answers = {
@@ -90,19 +90,22 @@ def split_by_export_cause(
             for cluster, causes in unexported.items()
             if service in causes or len(causes) < MAX_TRACED
         }
-        names[with_export_cause(found, answers)].append(service)
-    return {cause: Sample(len(some), tuple(some), services.exact) for cause, some in names.items()}
+        names[with_export_cause(trace, answers)].append(service)
+    return {
+        cause: Sample(len(affected), tuple(affected), services.exact)
+        for cause, affected in names.items()
+    }
 
 
-def is_idle(found: Trace) -> bool:
+def is_idle(trace: Trace) -> bool:
     """Whether a service has no pod in any cluster, as when it is scaled to zero."""
-    return not found.fault and found.step == Step.NO_PODS
+    return not trace.fault and trace.step == Step.NO_PODS
 
 
-def may_be_intended(found: Trace) -> bool:
+def may_be_intended(trace: Trace) -> bool:
     """Whether a service's lack of working endpoints could be deliberate.
 
     That is so if the service has no pods, as when it is scaled to zero, or if only some of its
     ports refuse connections, because clients might not need those.
     """
-    return is_idle(found) or (not found.fault and found.step == Step.REFUSED)
+    return is_idle(trace) or (not trace.fault and trace.step == Step.REFUSED)

@@ -106,25 +106,25 @@ def not_exported(cluster: str, cure: object, cause: object = None) -> Trace | No
     return Trace(Step.NOT_EXPORTED, (cluster,), message, f"in {cluster}, {cure}", fault=False)
 
 
-def with_export_cause(found: Trace, answers: Mapping[str, Trace | None]) -> Trace:
+def with_export_cause(trace: Trace, answers: Mapping[str, Trace | None]) -> Trace:
     """Refine why a service has no endpoint, with other clusters' reasons for not exporting it.
 
-    ``found`` is the cause that the clients' agent gave. ``answers`` has the result of
+    ``trace`` is the cause that the clients' agent gave. ``answers`` has the result of
     :func:`not_exported` for each cluster whose agent could tell. None there means that no such
     Service has ready pods, or that its namespace is excluded.
     """
-    for cluster in found.not_exporting:
+    for cluster in trace.not_exporting:
         if answer := answers.get(cluster):
-            blamed = answer._replace(fault=found.fault, clients=found.clients)
-            return blamed._replace(details=(found.message,) if found.clusters else ())
-    details = list(found.details)
-    if names := joined(name for name in found.not_exporting if name in answers):
+            blamed = answer._replace(fault=trace.fault, clients=trace.clients)
+            return blamed._replace(details=(trace.message,) if trace.clusters else ())
+    details = list(trace.details)
+    if names := joined(name for name in trace.not_exporting if name in answers):
         why = "no such Service has ready pods there, or source.namespaces excludes it"
         details.append(f"not exported by {names}: {why}")
-    if names := joined(name for name in found.not_exporting if name not in answers):
+    if names := joined(name for name in trace.not_exporting if name not in answers):
         check = "if it runs there, check its annotation or ServiceExport, and source.namespaces"
         details.append(f"not exported by {names}, for a reason that is unknown here: {check}")
-    return found._replace(not_exporting=(), details=tuple(details))
+    return trace._replace(not_exporting=(), details=tuple(details))
 
 
 def joined(names: Iterable[str]) -> str:

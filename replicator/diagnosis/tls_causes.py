@@ -43,9 +43,13 @@ def tls_causes(views: Views) -> list[TlsCause]:
     causes = [
         *_proxies(views),
         *_other_agents(views),
-        *_bundles(views, _paths(found for found in rejections if found.reason == "unknown_ca")),
-        *_dates(views, [found for found in rejections if found.reason in _DIRECTIONS]),
-        *_unexplained(_paths(found for found in rejections if found.reason == "unexplained")),
+        *_bundles(
+            views, _paths(rejection for rejection in rejections if rejection.reason == "unknown_ca")
+        ),
+        *_dates(views, [rejection for rejection in rejections if rejection.reason in _DIRECTIONS]),
+        *_unexplained(
+            _paths(rejection for rejection in rejections if rejection.reason == "unexplained")
+        ),
     ]
     explained = {name for cause in causes for name in cause.suspect.clusters}
     return [*causes, *_callers({name: views[name] for name in views if name not in explained})]
@@ -54,15 +58,15 @@ def tls_causes(views: Views) -> list[TlsCause]:
 def differing_bundles(views: Views) -> dict[Finding, list[str]]:
     """Warn of each cluster that lacks a CA which another cluster trusts."""
     known = {key for view in views.values() for key in view.bundle}
-    found = {}
+    findings = {}
     for name, view in sorted(views.items()):
         if view.bundle and (missing := known - view.bundle):
             trusting = _names(other for other in views if views[other].bundle & missing)
             message = (
                 f"its trust bundle lacks a CA that is trusted in {trusting}: {_names(missing)}"
             )
-            found[Finding("trust_bundles_differ", message, key=f"bundle {name}")] = [name]
-    return found
+            findings[Finding("trust_bundles_differ", message, key=f"bundle {name}")] = [name]
+    return findings
 
 
 def _names(names: Iterable[str]) -> str:
@@ -161,11 +165,11 @@ def _dates(views: Views, rejections: list[Rejection]) -> Iterator[TlsCause]:
             wrong_clocks.setdefault((verifier, reason), []).append(rejection)
         if agreeing < opposed:
             outvoted.add(verifier)
-    for (verifier, _), found in wrong_clocks.items():
-        cause = _wrong_clock(found) if verifier in outvoted else _differing_clocks(found, clocks)
-        yield cause._replace(detail=_times(found[0], own_clocks), is_about_time=True)
-    for found in outdated.values():
-        yield _outdated(found)._replace(detail=_times(found[0], own_clocks), is_about_time=True)
+    for (verifier, _), group in wrong_clocks.items():
+        cause = _wrong_clock(group) if verifier in outvoted else _differing_clocks(group, clocks)
+        yield cause._replace(detail=_times(group[0], own_clocks), is_about_time=True)
+    for group in outdated.values():
+        yield _outdated(group)._replace(detail=_times(group[0], own_clocks), is_about_time=True)
 
 
 def _times(rejection: Rejection, clocks: Mapping[str, int]) -> str:

@@ -79,22 +79,22 @@ def trace(facts: ServiceFacts) -> Trace | None:
     if facts.served and (starting or fitting):
         ready = fitting  # A cluster that only serves the other ports is then not the cause.
     obstacles = [next(_obstacles(facts, offer, missing)) for offer in ready]
-    if faults := [found for found in obstacles if found.fault]:
-        found = facts.barrier or max(faults, key=_progress)
+    if faults := [obstacle for obstacle in obstacles if obstacle.fault]:
+        outcome = facts.barrier or max(faults, key=_progress)
     else:
-        found = _without_ready_pods(facts, [offer.cluster for offer in ready], starting)
+        outcome = _without_ready_pods(facts, [offer.cluster for offer in ready], starting)
     if facts.served:
-        fault = found.fault or found.step != Step.FAILOVER_LIST
-        return found._replace(clients=named_uses(missing, facts.uses), fault=fault)
-    return found
+        fault = outcome.fault or outcome.step != Step.FAILOVER_LIST
+        return outcome._replace(clients=named_uses(missing, facts.uses), fault=fault)
+    return outcome
 
 
-def _progress(found: Trace) -> tuple[bool, int]:
+def _progress(obstacle: Trace) -> tuple[bool, int]:
     """Return a key for choosing which cluster's obstacle to report: the highest is easiest to fix.
 
     An obstacle ranks higher the later its check comes, except that unreachable pods rank lowest.
     """
-    return found.step != Step.UNREACHABLE, list(Step).index(Step(found.step))
+    return obstacle.step != Step.UNREACHABLE, list(Step).index(Step(obstacle.step))
 
 
 def _has_unready(offer: Offer, missing: set[Use]) -> bool:
@@ -201,28 +201,30 @@ def _without_ready_pods(facts: ServiceFacts, unlisted: list[str], starting: list
     unheard = [offer.cluster for offer in permitted if not offer.heard]
     unready = [offer for offer in starting if offer.heard]
     # A silent cluster that had no pod of the service is not why the service has none.
-    suspects = [o for o in permitted if not o.heard and (o.published or not o.known)]
+    suspects = [
+        offer for offer in permitted if not offer.heard and (offer.published or not offer.known)
+    ]
     if facts.missing_backend:
         message = f"its backend Service {facts.missing_backend} does not exist"
         cure = f"create that Service in {facts.cluster}, or correct {BACKEND}"
-        found = Trace(Step.NO_BACKEND, (facts.cluster,), message, cure)
+        outcome = Trace(Step.NO_BACKEND, (facts.cluster,), message, cure)
     elif suspects and not (unready and all(offer.known for offer in permitted)):
-        found = _not_heard([offer.cluster for offer in suspects])
+        outcome = _not_heard([offer.cluster for offer in suspects])
     elif unlisted:
-        found = _not_listed(facts, unlisted)
+        outcome = _not_listed(facts, unlisted)
     elif unready:
-        found = _not_ready(unready)
+        outcome = _not_ready(unready)
     else:
-        found = _without_pods(facts, [offer.cluster for offer in permitted if offer.exported])
-    if found.step == Step.NOT_EXPORTED and unheard:
-        cure = f"restore the connection to {joined(unheard)}; otherwise {found.cure}"
-        found = found._replace(message="no cluster is known to export it", cure=cure)
-    if found.step == Step.NOT_HEARD:
-        unheard = [name for name in unheard if name not in found.clusters]
+        outcome = _without_pods(facts, [offer.cluster for offer in permitted if offer.exported])
+    if outcome.step == Step.NOT_EXPORTED and unheard:
+        cure = f"restore the connection to {joined(unheard)}; otherwise {outcome.cure}"
+        outcome = outcome._replace(message="no cluster is known to export it", cure=cure)
+    if outcome.step == Step.NOT_HEARD:
+        unheard = [name for name in unheard if name not in outcome.clusters]
     others = (_not_ready(unready), _not_heard(unheard))
-    details = tuple(other.message for other in others if other.clusters and other != found)
+    details = tuple(other.message for other in others if other.clusters and other != outcome)
     absent = tuple(offer.cluster for offer in permitted if offer.heard and not offer.exported)
-    return found._replace(fault=False, not_exporting=absent, details=details)
+    return outcome._replace(fault=False, not_exporting=absent, details=details)
 
 
 def _without_pods(facts: ServiceFacts, exporters: list[str]) -> Trace:
@@ -278,11 +280,11 @@ def _failing_probes(facts: ServiceFacts) -> Trace | None:
     message = f"port {numbers} of its endpoints in {joined(clusters)} refuses connections"
     cure = f"check the Service's targetPort in {joined(clusters)}, and the port and address on "
     cure += f'which the pods listen; if a policy rejects only the agent, set {PROBE}: "false"'
-    found = Trace(Step.REFUSED, tuple(clusters), message, cure)
+    outcome = Trace(Step.REFUSED, tuple(clusters), message, cure)
     if refused.keys() == facts.uses:
-        return found
+        return outcome
     # Many Services declare a port that nothing listens on and no client needs.
-    return found._replace(fault=False, clients=named_uses(refused, facts.uses))
+    return outcome._replace(fault=False, clients=named_uses(refused, facts.uses))
 
 
 def _ports(ports: Iterable[tuple[str, str]]) -> str:

@@ -21,7 +21,9 @@ def without_undrain(finding: Finding, down: AbstractSet[str | None]) -> Finding:
         return replace(finding, cure="; ".join(filter(None, (finding.facts.detail, caution))))
     if not (trace := finding.facts.trace):
         return finding
-    if trace.step != Step.DRAINED or not (names := [one for one in trace.clusters if one in down]):
+    if trace.step != Step.DRAINED or not (
+        names := [cluster for cluster in trace.clusters if cluster in down]
+    ):
         return finding
     trace = trace._replace(cure=RESTORE_FIRST.format(names[0]))
     return replace(finding, cure=trace.cure, facts=finding.facts._replace(trace=trace))

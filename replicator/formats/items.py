@@ -145,12 +145,12 @@ def _name(value: Json, field: str, where: str) -> str:
 
 
 def _boolean(value: Json, field: str, where: str, *, default: bool) -> bool:
-    found = value.get(field)
-    if found is None:
+    flag = value.get(field)
+    if flag is None:
         return default
-    if not isinstance(found, bool):
+    if not isinstance(flag, bool):
         raise _bad(where, f"{field} is neither true nor false")
-    return found
+    return flag
 
 
 def _text(value: Json, field: str, where: str) -> str | None:

@@ -63,7 +63,7 @@ class PlanInput:
         self._complete.append(_complete_clusters(document))
 
     def _read_entries(self, rows: list[Any], source: str, *, endpoints: bool) -> None:
-        found, exported = list[Item](), set[tuple[str, ServiceKey]]()
+        entries, exported = list[Item](), set[tuple[str, ServiceKey]]()
         for index, row in enumerate(rows):
             where = f"{source}: entries[{index}]"
             stamp, element = _entry(row, where)
@@ -75,10 +75,10 @@ class PlanInput:
             elif row.get("op") == "add" and element[0] == "endpoint":
                 if endpoints or _is_opt_in(element):
                     key = _entry_key(element, where)
-                    found.append(Item(key, _entry_endpoint(element, value, where), stamp))
+                    entries.append(Item(key, _entry_endpoint(element, value, where), stamp))
             elif row.get("op") == "add" and element[0] == "decision":
                 self.decisions += filter(None, [_entry_decision(row, where)])
-        self.items += (item for item in found if (item.stamp.cluster, item.key) in exported)
+        self.items += (item for item in entries if (item.stamp.cluster, item.key) in exported)
 
 
 def checked_document(document: object, source: str) -> Json:

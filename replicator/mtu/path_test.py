@@ -105,15 +105,15 @@ class _Test:
             return Measurement(Outcome.UNKNOWN, size, detail=_NO_ANSWER)
         for _ in range(_DISCOVERIES):
             size = min(size, self.packets.known_mtu(self.address))
-            if found := await self._at(size):
-                return found
+            if measurement := await self._at(size):
+                return measurement
         return Measurement(Outcome.UNKNOWN, size, detail="the path MTU keeps changing")
 
     async def _at(self, size: int) -> Measurement | None:
         """Test one size. Return None if path MTU discovery has lowered it."""
         # Large packets go first, so that a limit on the rate of replies affects the small ones.
         full = [size] * _FULL_PER_ROUND
-        ladder = [one for one in (*_COMMON_MTUS, *_SMALL_MTUS) if one < size]
+        ladder = [mtu for mtu in (*_COMMON_MTUS, *_SMALL_MTUS) if mtu < size]
         passed: list[int] = []
         for rounds in ([[size]], [[*full, _EMPTY]] * _ROUNDS, [[*full, *ladder]] * 2):
             replies = await self._send(rounds)
@@ -124,7 +124,7 @@ class _Test:
             if (size, Reply.FRAGMENTED) in replies:
                 why = "replies return in fragments, so the way back has a smaller MTU"
                 return Measurement(Outcome.OUTBOUND_OK, size, detail=why)
-            passed += [one for one, reply in replies if reply is not Reply.FORBIDDEN]
+            passed += [mtu for mtu, reply in replies if reply is not Reply.FORBIDDEN]
         if passed.count(_EMPTY) < _ANSWERED_ROUNDS:
             return Measurement(Outcome.UNKNOWN, size, detail="too many small packets are lost")
         return Measurement(Outcome.BLACK_HOLE, size, max(passed) or None)

@@ -104,7 +104,9 @@ async def _depends_on_size(url: str, dialer: PaddingDialer, rtt: float) -> bool:
     segments = [None] * _PAIRS + [SMALLEST_SEGMENT] * _PAIRS
     expected = [Exchange.STALLED] * _PAIRS + [Exchange.COMPLETED] * _PAIRS
     for _ in range(_ROUNDS):
-        found = await asyncio.gather(*(dialer.exchange_padding(url, rtt, one) for one in segments))
-        if found != expected:
+        outcomes = await asyncio.gather(
+            *(dialer.exchange_padding(url, rtt, segment) for segment in segments)
+        )
+        if outcomes != expected:
             return False
     return True

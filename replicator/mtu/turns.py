@@ -150,11 +150,11 @@ class Turns:
             turn.wanted = True
 
     def _read(self, key: ServiceKey) -> dict[Path, list[Endpoint]]:
-        found: dict[Path, list[Endpoint]] = {}
+        endpoints_by_path: dict[Path, list[Endpoint]] = {}
         for endpoint in self._source.probeable(self._cluster, key):
             if endpoint.ready and not endpoint.terminating and probed_numbers(endpoint.ports):
-                found.setdefault(path_of(endpoint), []).append(endpoint)
-        return found
+                endpoints_by_path.setdefault(path_of(endpoint), []).append(endpoint)
+        return endpoints_by_path
 
 
 def path_of(endpoint: Endpoint) -> Path:

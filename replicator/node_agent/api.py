@@ -130,13 +130,13 @@ async def ready_endpoints(session: ApiSession, namespace: str, service: str) -> 
 
 def ready_in(slices: Iterable[Manifest]) -> ReadyEndpoints:
     """Return the ready endpoints of these EndpointSlices."""
-    found: ReadyEndpoints = {}
-    for one in slices:
-        for port in one.get("ports") or ():
+    ready: ReadyEndpoints = {}
+    for manifest in slices:
+        for port in manifest.get("ports") or ():
             key = port.get("name") or "", port.get("protocol", "TCP")
-            found.setdefault(key, set()).update(
+            ready.setdefault(key, set()).update(
                 (endpoint["addresses"][0], port["port"])
-                for endpoint in one.get("endpoints") or ()
+                for endpoint in manifest.get("endpoints") or ()
                 if port.get("port") and (endpoint.get("conditions") or {}).get("ready") is not False
             )
-    return found
+    return ready

@@ -113,7 +113,7 @@ class Closer:
         """Replace the orders. One that is left out is cancelled, even during its sweep."""
         before, self._jobs, now = self._jobs, {}, self._clock.monotonic()
         self._issued_ns, self._agents = document.issued_ns, document.agents
-        planned = {_service(one.target) for one in document.orders if not one.target.outage}
+        planned = {_service(order.target) for order in document.orders if not order.target.outage}
         spread = min(document.nodes * len(planned) / _READS_PER_SECOND, _LONGEST_SPREAD)
         for order in document.orders:
             wait = 0.0 if order.target.outage else self._turn * spread
@@ -168,12 +168,14 @@ class Closer:
         for job in due:
             job.next_at = now + _FIRST_INTERVAL  # In case the scan fails.
         orders = [job.order for job in due]
-        found = await Scan(self._host, orders, self._agents).run() if due else {}
+        flows_by_target = await Scan(self._host, orders, self._agents).run() if due else {}
         # Outages share one test, and the planned orders of a service share one read.
         sweeps: dict[tuple[bool, tuple[str, str] | None], _Work] = {}
         for job in due:
             job.busy, target = True, job.order.target
-            flows = self._unheld(job, found.get(target, []), None if job in early else sync)
+            flows = self._unheld(
+                job, flows_by_target.get(target, []), None if job in early else sync
+            )
             service = None if target.outage and not job.alone else _service(target)
             sweeps.setdefault((target.outage, service), {})[job] = flows
         for (outage, service), work in sweeps.items():
@@ -218,7 +220,7 @@ class Closer:
             if target.outage and _service(target) in services
             for address in job.order.direct
         )
-        clients = frozenset(one for _, one in self._reset_at if one[0] not in self._agents)
+        clients = frozenset(client for _, client in self._reset_at if client[0] not in self._agents)
         return Refused(clients, endpoints) if endpoints else Refused()
 
     async def _sweep(self, service: tuple[str, str] | None, work: _Work) -> None:
@@ -273,7 +275,7 @@ class Closer:
         await self._end(dead)
 
     async def _test(self, work: _Work) -> dict[Flow, Liveness]:
-        flows = [flow for some in work.values() for flow in some]
+        flows = [flow for job_flows in work.values() for flow in job_flows]
         self._rng.shuffle(flows)  # The first of each backend are the sample.
         results = dict.fromkeys(flows, Liveness.UNKNOWN)
         if by_cluster := Counter(job.order.target.cluster for job in work for _ in work[job]):
@@ -319,7 +321,9 @@ class Closer:
         if any((address, job.order.target.port) in ready for address in job.order.addresses):
             job.outdated = job.order
         is_outdated = job.order == job.outdated
-        replaced = [] if is_outdated else [one for one in served if one.backend not in job.restored]
+        replaced = (
+            [] if is_outdated else [flow for flow in served if flow.backend not in job.restored]
+        )
         self._keep(job, "endpoint_in_use", len(flows) - len(replaced))
         return replaced
 
@@ -330,13 +334,13 @@ class Closer:
             for job, flows in work.items()
             if self._jobs.get(job.order.target) is job and self._is_current
         }
-        flows = [flow for some in ordered.values() for flow in some]
+        flows = [flow for job_flows in ordered.values() for flow in job_flows]
         with self._reporting_errors():
             if established := [flow for flow in flows if flow.established]:
                 await self._host.reset(established)
             await self._host.forget([flow for flow in flows if not flow.established])
-            for job, some in ordered.items():
-                self._record_closed(job, set(some) - job.closed)
+            for job, job_flows in ordered.items():
+                self._record_closed(job, set(job_flows) - job.closed)
 
     def _record_closed(self, job: _Job, new: set[Flow]) -> None:
         target, now = job.order.target, self._clock.monotonic()
@@ -392,7 +396,9 @@ def _service(target: Target) -> tuple[str, str]:
 
 
 def _only(work: _Work, wanted: Callable[[Flow], bool]) -> _Work:
-    return {job: some for job, flows in work.items() if (some := list(filter(wanted, flows)))}
+    return {
+        job: selected for job, flows in work.items() if (selected := list(filter(wanted, flows)))
+    }
 
 
 def _is_handshake(flow: Flow) -> bool:

@@ -33,19 +33,19 @@ def name(endpoint: Socket) -> str:
 
 def encode(endpoints: Iterable[Socket]) -> bytes:
     """Return the ConfigMap entry."""
-    return "".join(sorted({f"{name(one)}\n" for one in endpoints})).encode()
+    return "".join(sorted({f"{name(endpoint)}\n" for endpoint in endpoints})).encode()
 
 
 def decode(entry: bytes) -> dict[str, Socket]:
     """Return the permitted endpoints by their names, or raise ValueError."""
-    found = {}
+    sockets = {}
     for line in entry.decode().splitlines():
         address, port = line.split(" ")
         ip_address(address)
         if int(port) not in _PORTS:
             raise ValueError(f"{port} is not a port")
-        found[line] = address, int(port)
-    return found
+        sockets[line] = address, int(port)
+    return sockets
 
 
 class RefusedError(Exception):

@@ -87,7 +87,9 @@ async def _try(index: int, address: str) -> bool:
             flow = Flow("TCP", near, far, far, near, established=True)
             # Our own rule refuses what the firewall admits, so only a missing route gives True.
             prompts = packets.blind_acks(flow)
-            return not any(sender.send(one) or sender.send_tracked(flow, one) for one in prompts)
+            return not any(
+                sender.send(prompt) or sender.send_tracked(flow, prompt) for prompt in prompts
+            )
     except OSError:
         return False
 
@@ -98,8 +100,8 @@ def _ipv4_addresses() -> Iterator[tuple[int, str]]:
         for index, name in socket.if_nameindex():
             if name != "lo":
                 with suppress(OSError):  # The interface has no address.
-                    found = fcntl.ioctl(link, _SIOCGIFADDR, name.encode().ljust(40, b"\0"))
-                    yield index, socket.inet_ntoa(found[20:24])
+                    answer = fcntl.ioctl(link, _SIOCGIFADDR, name.encode().ljust(40, b"\0"))
+                    yield index, socket.inet_ntoa(answer[20:24])
 
 
 def _ipv6_addresses() -> Iterator[tuple[int, str]]:

@@ -81,13 +81,13 @@ class Host:
         """Return the wanted open connections, without holding the whole table in memory."""
         process = await system.start("conntrack", "--dump")
         assert process.stdout is not None  # noqa: S101 - it is a pipe
-        found, rest = [], ""
+        matching, rest = [], ""
         try:
             while chunk := await process.stdout.read(_CHUNK_BYTES):
                 *lines, rest = (rest + chunk.decode(errors="replace")).split("\n")
                 for line in lines:
                     if (flow := parse(line)) is not None and wanted(flow):
-                        found.append(flow)
+                        matching.append(flow)
                         self._zones.add(zone(line))
         except BaseException:
             with suppress(ProcessLookupError):
@@ -95,7 +95,7 @@ class Host:
             await process.communicate()
             raise
         await system.finish(process, "conntrack")
-        return found
+        return matching
 
     def is_local(self, address: str) -> bool:
         """Whether the node has this address, so that it serves node ports there."""
@@ -146,7 +146,7 @@ class Host:
             time = asyncio.get_running_loop().time()
             while self._repeats and self._repeats[0][0] <= time:
                 await _prompt(self._repeats.popleft()[1])
-            expired = list(takewhile(lambda one: self._resetting[one] < time, self._resetting))
+            expired = list(takewhile(lambda flow: self._resetting[flow] < time, self._resetting))
             for flow in expired:
                 del self._resetting[flow]
             await self._delete(expired, netlink.OPEN)
@@ -174,7 +174,7 @@ async def _prompt(flows: Sequence[Flow]) -> None:
         async for flow in _paced(flows):
             sender.send(client_prompt(flow))
             if not sender.send(server_prompt(flow)):
-                any(sender.send_tracked(flow, one) for one in blind_acks(flow))
+                any(sender.send_tracked(flow, segment) for segment in blind_acks(flow))
 
 
 async def _paced(flows: Sequence[Flow]) -> AsyncIterator[Flow]:

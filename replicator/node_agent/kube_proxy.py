@@ -113,7 +113,9 @@ class KubeProxy:
             return None
         seconds, syncs = (_gauge(text, f"duration_seconds_{part}") for part in ("sum", "count"))
         latest = max(written, key=written.__getitem__)
-        was_pending = any(self._pending_at == str(f.last.ended) for f in self._families.values())
+        was_pending = any(
+            self._pending_at == str(family.last.ended) for family in self._families.values()
+        )
         for name, at in written.items():
             self._follow(name, _Totals(at, seconds.get(name, 0.0), syncs.get(name, 0.0)))
         mark, family = str(written[latest]), self._families[latest]
@@ -131,11 +133,13 @@ class KubeProxy:
         status = orjson.loads(text).get("status", {})
         if not status:  # Older versions give no time.
             return Sync(str(time.time() // _ASSUMED_LAG), _ASSUMED_LAG)
-        for name, one in status.items():
-            self._follow(name, _Totals(datetime.fromisoformat(one["lastUpdated"]).timestamp()))
+        for name, family_status in status.items():
+            self._follow(
+                name, _Totals(datetime.fromisoformat(family_status["lastUpdated"]).timestamp())
+            )
         families = [self._families[name] for name in status]
-        lag = time.time() - min(one.began for one in families)
-        return Sync(str(max(one.last.ended for one in families)), min(lag, _ASSUMED_LAG))
+        lag = time.time() - min(family.began for family in families)
+        return Sync(str(max(family.last.ended for family in families)), min(lag, _ASSUMED_LAG))
 
     def _follow(self, name: str, totals: _Totals) -> None:
         known = self._families.get(name) or _Family(_Totals(totals.ended), totals)

@@ -76,8 +76,12 @@ class LivenessTest:
             else:
                 self._open[flow] = _Connection(flow, start + _ROUND_SECONDS, _OTHER_ROUNDS)
         self.backends = frozenset(counts)
-        self._clients = {(flow.client, flow.frontend): one for flow, one in self._open.items()}
-        self._servers = {(flow.backend, flow.source): one for flow, one in self._open.items()}
+        self._clients = {
+            (flow.client, flow.frontend): connection for flow, connection in self._open.items()
+        }
+        self._servers = {
+            (flow.backend, flow.source): connection for flow, connection in self._open.items()
+        }
 
     @property
     def done(self) -> bool:
@@ -86,26 +90,26 @@ class LivenessTest:
 
     def flow_to_server(self, segment: Segment) -> Flow | None:
         """Return the connection of a keepalive, or None for a prompt."""
-        one = self._servers.get((segment.receiver, segment.sender))
-        return one.flow if one else None
+        connection = self._servers.get((segment.receiver, segment.sender))
+        return connection.flow if connection else None
 
     def observe(self, segment: Segment) -> None:
         """Take a packet as it entered the node, before any translation."""
         ends = segment.sender, segment.receiver
-        if segment.flags == RST and (one := self._clients.get(ends)):
-            one.forgotten = True
+        if segment.flags == RST and (connection := self._clients.get(ends)):
+            connection.forgotten = True
         if segment.flags & (SYN | RST | ACK) != ACK:
             return
-        if one := self._clients.get(ends):
-            if one.client is None:
-                one.received = segment.ack
-                one.due = 0.0 if one.prompts else one.due
-            one.client = segment
-        elif (one := self._servers.get(ends)) and one.client:
+        if connection := self._clients.get(ends):
+            if connection.client is None:
+                connection.received = segment.ack
+                connection.due = 0.0 if connection.prompts else connection.due
+            connection.client = segment
+        elif (connection := self._servers.get(ends)) and connection.client:
             # A server that cannot hear the client only repeats what the client already has.
-            is_new = (segment.seq - one.received) % SEQUENCES < SEQUENCES // 2
+            is_new = (segment.seq - connection.received) % SEQUENCES < SEQUENCES // 2
             if is_new:
-                self._answering.add(one.flow.backend)
+                self._answering.add(connection.flow.backend)
 
     def advance(self, now: float, send: Callable[[Segment], bool]) -> bool:
         """Take some of the steps that are due, and return whether more are due.
@@ -113,28 +117,28 @@ class LivenessTest:
         All packets up to ``now`` must have been observed. ``send`` returns False if this node
         refused a packet.
         """
-        due = [one for one in self._open.values() if one.due <= now]
-        for one in due[:_BATCH]:
-            one.due = now + _ROUND_SECONDS
-            if one.flow.backend in self._answering or not self._step(one, send):
-                del self._open[one.flow]
+        due = [connection for connection in self._open.values() if connection.due <= now]
+        for connection in due[:_BATCH]:
+            connection.due = now + _ROUND_SECONDS
+            if connection.flow.backend in self._answering or not self._step(connection, send):
+                del self._open[connection.flow]
         return len(due) > _BATCH
 
-    def _step(self, one: _Connection, send: Callable[[Segment], bool]) -> bool:
+    def _step(self, connection: _Connection, send: Callable[[Segment], bool]) -> bool:
         """Return whether the connection's test continues."""
-        if one.client is None:
-            one.prompts += 1
-            if one.prompts <= _PROMPTS:
-                send(packets.client_prompt(one.flow))  # A busy client also sends by itself.
-            elif one.forgotten:
-                self._silent.add(one.flow)
-            return one.prompts <= _PROMPTS
-        if one.sent == one.rounds:
-            self._silent.add(one.flow)
+        if connection.client is None:
+            connection.prompts += 1
+            if connection.prompts <= _PROMPTS:
+                send(packets.client_prompt(connection.flow))  # A busy client also sends by itself.
+            elif connection.forgotten:
+                self._silent.add(connection.flow)
+            return connection.prompts <= _PROMPTS
+        if connection.sent == connection.rounds:
+            self._silent.add(connection.flow)
             return False
-        offsets = _FAR if one.sent else _NEAR
-        one.sent += 1
-        return all(map(send, packets.keepalives(one.flow, one.client, offsets)))
+        offsets = _FAR if connection.sent else _NEAR
+        connection.sent += 1
+        return all(map(send, packets.keepalives(connection.flow, connection.client, offsets)))
 
     def abandon(self) -> None:
         """End the test because packets may have been missed. Only answers still count."""
@@ -143,6 +147,8 @@ class LivenessTest:
 
     def results(self) -> dict[Flow, Liveness]:
         """Return the result of every connection."""
-        found = dict.fromkeys(self._flows, Liveness.UNKNOWN)
-        found |= dict.fromkeys(self._silent, Liveness.SILENT)
-        return found | {flow: Liveness.ANSWERS for flow in found if flow.backend in self._answering}
+        verdicts = dict.fromkeys(self._flows, Liveness.UNKNOWN)
+        verdicts |= dict.fromkeys(self._silent, Liveness.SILENT)
+        return verdicts | {
+            flow: Liveness.ANSWERS for flow in verdicts if flow.backend in self._answering
+        }

@@ -40,10 +40,10 @@ class LocalClients:
 def read() -> LocalClients:
     """Return the current addresses, or raise OSError."""
     routes = list(netlink.routes())
-    uplinks = {one.interface for one in routes if one.has_gateway or not one.length}
+    uplinks = {route.interface for route in routes if route.has_gateway or not route.length}
     kinds = netlink.interface_kinds()
     to_pods = {index for index, kind in kinds.items() if kind in _POD_INTERFACES} - uplinks
     # A transparent proxy has a local default route, which names no address of the node.
     return LocalClients(
-        one for one in routes if one.length and (one.is_local or one.interface in to_pods)
+        route for route in routes if route.length and (route.is_local or route.interface in to_pods)
     )

@@ -75,11 +75,11 @@ def routes() -> Iterator[Route]:
 
 def interface_kinds() -> dict[int, str]:
     """Return the kind of each interface by its index, such as ``veth``; empty for hardware."""
-    found = {}
+    kinds = {}
     for body in _dump(_GET_LINK, bytes(_LINK_HEADER.size)):
         info = _attributes(_attributes(body[_LINK_HEADER.size :]).get(_LINK_INFO, b""))
-        found[_LINK_HEADER.unpack_from(body)[0]] = info.get(_LINK_KIND, b"").rstrip(b"\0").decode()
-    return found
+        kinds[_LINK_HEADER.unpack_from(body)[0]] = info.get(_LINK_KIND, b"").rstrip(b"\0").decode()
+    return kinds
 
 
 def is_local(address: str) -> bool:
@@ -219,9 +219,9 @@ def _attribute(kind: int, value: bytes) -> bytes:
 
 
 def _attributes(data: bytes) -> dict[int, bytes]:
-    found, offset = {}, 0
+    attributes, offset = {}, 0
     while offset < len(data):
         length, kind = _ATTRIBUTE.unpack_from(data, offset)
-        found[kind & ~_NESTED] = data[offset + _ATTRIBUTE.size : offset + length]
+        attributes[kind & ~_NESTED] = data[offset + _ATTRIBUTE.size : offset + length]
         offset += length + -length % 4
-    return found
+    return attributes

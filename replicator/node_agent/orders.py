@@ -228,7 +228,7 @@ def _order_of(fields: Mapping[str, object]) -> Order:
 
 
 def _addresses(value: object) -> frozenset[str]:
-    return frozenset(_typed(one, str) for one in _typed(value, list))
+    return frozenset(_typed(address, str) for address in _typed(value, list))
 
 
 def _typed(value: object, kind: type[_T]) -> _T:

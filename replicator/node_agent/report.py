@@ -81,8 +81,8 @@ async def count_open(
         raise HostError(f"connections lead to more than {MAX_ROWS} backends")
     on_node = set(filter(host.is_local, {frontend[0] for frontend, _ in translated}))
     with_direct = agents is not None and len(direct) <= MAX_ROWS
-    found = tuple(
+    open_connections = tuple(
         Open(*frontend, frontend[0] in on_node, *backend, number)
         for (frontend, backend), number in (translated + direct).items()
     )
-    return found, with_direct
+    return open_connections, with_direct

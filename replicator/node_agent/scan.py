@@ -25,11 +25,11 @@ class Scan:
 
     async def run(self) -> dict[Target, list[Flow]]:
         """Return the connections of each order that has any, or raise :class:`HostError`."""
-        found: dict[Target, list[Flow]] = {}
-        for flow in await self._host.flows(lambda one: any(self._targets_of(one))):
+        flows_by_target: dict[Target, list[Flow]] = {}
+        for flow in await self._host.flows(lambda candidate: any(self._targets_of(candidate))):
             for target in dict.fromkeys(self._targets_of(flow)):
-                found.setdefault(target, []).append(flow)
-        return found
+                flows_by_target.setdefault(target, []).append(flow)
+        return flows_by_target
 
     def _targets_of(self, flow: Flow) -> Iterator[Target]:
         if flow.direct:

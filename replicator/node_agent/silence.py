@@ -49,7 +49,7 @@ class Silence:
     def record(self, results: Mapping[Flow, Liveness], now: float) -> None:
         """Take the results of one test. One answer counts for the whole backend."""
         answering = {flow.backend for flow in results if results[flow] is Liveness.ANSWERS}
-        recent = (one for one in self._answered_at.items() if one[1] > now - _MEMORY_SECONDS)
+        recent = (entry for entry in self._answered_at.items() if entry[1] > now - _MEMORY_SECONDS)
         self._answered_at = dict(recent) | dict.fromkeys(answering, now)
         if answering:
             self.broken_at = now

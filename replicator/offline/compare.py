@@ -42,7 +42,7 @@ class Side:
         heads = {cluster: copy.head for cluster, copy in state.copies.items()}
         side = cls(name, heads, state.decisions(), list(state.entries()))
         is_encoded = state.lists_items and not state.header
-        side.only_endpoints = is_encoded and all(one.kind == "endpoint" for one in side.entries)
+        side.only_endpoints = is_encoded and all(entry.kind == "endpoint" for entry in side.entries)
         return side
 
 
@@ -92,21 +92,30 @@ class Comparison:
     def _conflicts(self) -> Iterator[Json]:
         first, second = (side.heads for side in self._sides)
         for cluster in sorted(first.keys() & second.keys()):
-            one, other = first[cluster], second[cluster]
-            if one.version == other.version and one.root and other.root and one.root != other.root:
+            head, other = first[cluster], second[cluster]
+            if (
+                head.version == other.version
+                and head.root
+                and other.root
+                and head.root != other.root
+            ):
                 verdict = "wrong: two states of one version"
                 yield {"cluster": cluster, "behind": None, "verdict": verdict, "change": "conflict"}
 
     def _comparable(self, side: Side) -> dict[bytes, StatedEntry]:
-        entries: Iterable[StatedEntry] = (one for one in side.entries if one.decision() is None)
+        entries: Iterable[StatedEntry] = (
+            entry for entry in side.entries if entry.decision() is None
+        )
         if (clusters := self._only_endpoints_of) is not None:
-            endpoints = (one for one in entries if one.kind == "endpoint")
-            entries = (one for one in endpoints if one.stamp.cluster in clusters)
-        if all(one.has_values for one in self._sides):
+            endpoints = (entry for entry in entries if entry.kind == "endpoint")
+            entries = (entry for entry in endpoints if entry.stamp.cluster in clusters)
+        if all(entry.has_values for entry in self._sides):
             return {entry.key: entry for entry in entries}
         return {
             pack(entry.element[_WITHOUT_PORTS]): entry._replace(value={"stamp": str(entry.stamp)})
-            for entry in sorted(entries, key=lambda one: (not one.removed, one.stamp.nanotime))
+            for entry in sorted(
+                entries, key=lambda candidate: (not candidate.removed, candidate.stamp.nanotime)
+            )
             if entry.kind in _OF_A_SERVICE
         }
 
@@ -115,8 +124,10 @@ class Comparison:
     ) -> Json:
         kind, element = entry.kind, entry.element
         values = [
-            None if one is None or one.removed else {"stamp": str(one.stamp), "value": one.value}
-            for one in pair
+            None
+            if candidate is None or candidate.removed
+            else {"stamp": str(candidate.stamp), "value": candidate.value}
+            for candidate in pair
         ]
         return self._change(values, self._lag(entry.stamp.cluster, pair)) | {
             "cluster": entry.stamp.cluster,
@@ -127,11 +138,13 @@ class Comparison:
         }
 
     def _lag(self, cluster: str, pair: tuple[StatedEntry | None, StatedEntry | None]) -> _Lag:
-        one, other = heads = [side.heads.get(cluster) for side in self._sides]
+        first_head, other = heads = [side.heads.get(cluster) for side in self._sides]
         stamps = [None if entry is None else entry.stamp.nanotime for entry in pair]
-        if one is not None and other is not None:
-            by_stamp = NO_EPOCH in {one.epoch, other.epoch}
-            behind = int(one.stamp > other.stamp if by_stamp else one.version > other.version)
+        if first_head is not None and other is not None:
+            by_stamp = NO_EPOCH in {first_head.epoch, other.epoch}
+            behind = int(
+                first_head.stamp > other.stamp if by_stamp else first_head.version > other.version
+            )
             return _Lag(behind, stamps[1 - behind])
         members = [side.decisions.get((MEMBER, Subject(cluster))) for side in self._sides]
         for holder, head in enumerate(heads):
@@ -149,7 +162,7 @@ class Comparison:
             if _rank(pair[0]) == _rank(pair[1]):
                 continue
             newer, (kind, subject) = max(filter(None, pair), key=_rank), topic
-            values = [None if one is None else _decision_value(one) for one in pair]
+            values = [None if decision is None else _decision_value(decision) for decision in pair]
             yield self._change(values, _Lag(int(newer is pair[0]), newer.at)) | {
                 "cluster": subject.cluster or None,
                 "kind": "decision",
@@ -175,10 +188,10 @@ class Comparison:
         }
 
 
-def _differ(one: StatedEntry | None, other: StatedEntry | None) -> bool:
-    if one and other and one.raw and one == other:  # JSON cannot tell an agent's 2.0 from 2.
+def _differ(entry: StatedEntry | None, other: StatedEntry | None) -> bool:
+    if entry and other and entry.raw and entry == other:  # JSON cannot tell an agent's 2.0 from 2.
         return False
-    return _value(one) != _value(other)
+    return _value(entry) != _value(other)
 
 
 def _value(entry: StatedEntry | None) -> bytes | None:

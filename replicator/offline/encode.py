@@ -107,7 +107,10 @@ class Encoder:
             current = self._current.get(key, {})
             local = self._catalog.local(key).checked()
             exported = local.endpoints if local.export is not None else ()
-            now = {one.identity: replace(one, target_ref=NO_TARGET_REF) for one in exported}
+            now = {
+                endpoint.identity: replace(endpoint, target_ref=NO_TARGET_REF)
+                for endpoint in exported
+            }
             before = {identity: endpoint for identity, (endpoint, _) in current.items()}
             different = [
                 identity
@@ -154,13 +157,13 @@ class Encoder:
 
     def skipped(self) -> list[Json]:
         """Return the skipped objects and addresses, each with a reason."""
-        found = {*self._catalog.unassigned(), *self._ignored}
+        omissions = {*self._catalog.unassigned(), *self._ignored}
         for key in self._catalog.services():
-            found.update(self._catalog.local(key).skipped)
+            omissions.update(self._catalog.local(key).skipped)
         for key in self._catalog.owned_services():
             owned = self._catalog.owned(key)
-            found.update(Skipped("own_output", str(reference(item))) for item in owned)
-        return [skipped_json(item) for item in sorted(found, key=skipped_key)]
+            omissions.update(Skipped("own_output", str(reference(item))) for item in owned)
+        return [skipped_json(item) for item in sorted(omissions, key=skipped_key)]
 
 
 class _Everything(NamespaceFilter):
@@ -314,5 +317,7 @@ def _is_truncated(line: bytes) -> bool:
 
 def _depth(text: str) -> int:
     """Return the deepest nesting of brackets outside strings."""
-    steps = (1 if one in "[{" else -1 for one in _STRING.sub("", text) if one in "[{]}")
+    steps = (
+        1 if character in "[{" else -1 for character in _STRING.sub("", text) if character in "[{]}"
+    )
     return max(accumulate(steps), default=0)

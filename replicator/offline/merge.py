@@ -24,7 +24,7 @@ from replicator.units import plural
 
 def combine(states: Sequence[State]) -> State:
     """Return the newest state of every cluster, including forgotten ones."""
-    result = State(header=_header(states), lists_items=any(one.lists_items for one in states))
+    result = State(header=_header(states), lists_items=any(state.lists_items for state in states))
     copies = defaultdict[str, list[Copy]](list)
     for state in states:
         result.kept_decisions += state.kept_decisions
@@ -44,12 +44,14 @@ def merge(states: Sequence[State], wall_ns: int) -> State:
         member, epoch = in_force.get((MEMBER, Subject(cluster))), copy.head.epoch
         if is_forgotten(member) or (epoch != NO_EPOCH and not takes(member, epoch)):
             orphans += result.copies.pop(cluster).entries
-    forgotten = {one.subject.cluster for one in in_force.values() if is_forgotten(one)}
+    forgotten = {
+        decision.subject.cluster for decision in in_force.values() if is_forgotten(decision)
+    }
     result.loose = _without_clusters(result.loose, forgotten)
     result.kept_decisions = []
     if orphans:
         lost = set(decisions.values()) - set(result.decisions().values())
-        result.kept_decisions = _last_writes(one for one in orphans if one.decision() in lost)
+        result.kept_decisions = _last_writes(entry for entry in orphans if entry.decision() in lost)
     return result
 
 
@@ -83,14 +85,14 @@ def _newest(copies: list[Copy]) -> Copy:
     return replace(endpoints, head=head, entries=_last_writes(others + endpoints.entries))
 
 
-def _later(one: Copy, other: Copy) -> Copy:
-    if one.head.version != other.head.version:
-        return one if one.head.version > other.head.version else other
-    if not one.head.same_state(other.head):
-        return one if one.head.supersedes(other.head) else other
-    if (one.entries, one.items) == (other.entries, other.items):
-        return max(one, other, key=lambda copy: pack(copy.signed or {}))
-    return max(one, other, key=_content_order)
+def _later(copy: Copy, other: Copy) -> Copy:
+    if copy.head.version != other.head.version:
+        return copy if copy.head.version > other.head.version else other
+    if not copy.head.same_state(other.head):
+        return copy if copy.head.supersedes(other.head) else other
+    if (copy.entries, copy.items) == (other.entries, other.items):
+        return max(copy, other, key=lambda copy: pack(copy.signed or {}))
+    return max(copy, other, key=_content_order)
 
 
 def _content_order(copy: Copy) -> tuple[object, ...]:
@@ -111,7 +113,7 @@ def _last_writes(entries: Iterable[StatedEntry]) -> list[StatedEntry]:
 def _add_loose(state: State, parts: list[Contents]) -> None:
     """Apply the loose contents that no copy covers (rule C8)."""
     stated = (entry for part in parts for entry in part.entries)
-    state.loose.entries = _last_writes(one for one in stated if not _is_covered(one, state))
+    state.loose.entries = _last_writes(entry for entry in stated if not _is_covered(entry, state))
     latest = {entry.key: entry for entry in state.loose.entries}
     items: dict[tuple[bytes, Stamp], list[Item]] = defaultdict(list)
     for item in (item for part in parts for item in part.items):
@@ -122,7 +124,9 @@ def _add_loose(state: State, parts: list[Contents]) -> None:
     state.loose.items = [
         max(items[key], key=lambda item: pack(entry_of(item).value)) for key in sorted(items)
     ]
-    for cluster in {one.stamp.cluster for one in latest.values() if one.kind} & state.copies.keys():
+    for cluster in {
+        last.stamp.cluster for last in latest.values() if last.kind
+    } & state.copies.keys():
         copy = state.copies[cluster]
         state.copies[cluster] = replace(
             copy,
@@ -164,7 +168,7 @@ def merge_notes(states: Sequence[State], result: State) -> Iterator[str]:
     statements = defaultdict[tuple[bytes, Stamp], set[bytes]](set)
     for entry in (entry for state in states for entry in state.loose.entries):
         statements[entry.key, entry.stamp].add(pack([entry.removed, entry.value]))
-    if conflicts := sum(len(found) > 1 for found in statements.values()):
+    if conflicts := sum(len(variants) > 1 for variants in statements.values()):
         yield f"found {plural(conflicts, 'stamp')} with conflicting entries; kept the greater entry"
 
 

@@ -127,17 +127,21 @@ class _FileCluster(ServiceCatalog):
     def _with_target_refs(self, published: LocalService) -> tuple[Endpoint, ...]:
         """Take each ``targetRef`` from the written slices, because it is not published."""
         slices = (
-            observe(one) for one in self.owned(published.key) if one["kind"] == "EndpointSlice"
+            observe(manifest)
+            for manifest in self.owned(published.key)
+            if manifest["kind"] == "EndpointSlice"
         )
         written = {
-            (one.address, one.pod): one.target_ref
-            for found in slices
-            if found.cluster == self.cluster
-            for one in found.published_endpoints()
+            (endpoint.address, endpoint.pod): endpoint.target_ref
+            for observed in slices
+            if observed.cluster == self.cluster
+            for endpoint in observed.published_endpoints()
         }
         return tuple(
-            replace(one, target_ref=written.get((one.address, one.pod), NO_TARGET_REF))
-            for one in published.endpoints
+            replace(
+                endpoint, target_ref=written.get((endpoint.address, endpoint.pod), NO_TARGET_REF)
+            )
+            for endpoint in published.endpoints
         )
 
     def lists_endpoints(self, local: LocalService) -> bool:
@@ -148,11 +152,17 @@ class _FileCluster(ServiceCatalog):
     def objects(self, key: ServiceKey) -> _Objects:
         """Return the objects of a service that the agent may write."""
         owned = self.owned(key)
-        exports = [one for one in owned if one["kind"] == "ServiceExport"]
-        return {(one["kind"], one["metadata"]["name"]): one for one in managed(owned) + exports}
+        exports = [manifest for manifest in owned if manifest["kind"] == "ServiceExport"]
+        return {
+            (manifest["kind"], manifest["metadata"]["name"]): manifest
+            for manifest in managed(owned) + exports
+        }
 
     def service_import(self, key: ServiceKey) -> Manifest | None:
-        return next((one for one in self.owned(key) if one["kind"] == names.IMPORT_KIND), None)
+        return next(
+            (manifest for manifest in self.owned(key) if manifest["kind"] == names.IMPORT_KIND),
+            None,
+        )
 
 
 class _FileInventory(Inventory):
@@ -162,7 +172,7 @@ class _FileInventory(Inventory):
         view = super().read(key, only)
         if not self.settings.mcs or self.others.deletable(view.cluster):
             return view
-        imported = any(one.cluster == view.cluster for one in view.slices_of(Output.IMPORT))
+        imported = any(written.cluster == view.cluster for written in view.slices_of(Output.IMPORT))
         listed = cast("_FileCluster", self.source).lists_endpoints(view.local)
         if not listed or (imported and view.local.export is None):
             view.deletable = self.others.deletable
@@ -173,9 +183,10 @@ class _FileInventory(Inventory):
 def needs_mcs(cluster: str, existing: Iterable[Located]) -> bool:
     """Return whether ``existing`` has a global Service or another object of ``mcs`` mode."""
     objects = _FileCluster(InventorySettings(cluster, mcs=True), None, existing)
-    owned = (one for key in objects.owned_services() for one in objects.owned(key))
+    owned = (manifest for key in objects.owned_services() for manifest in objects.owned(key))
     return any(objects.local(key).joined for key in objects.services()) or any(
-        one["kind"] != "EndpointSlice" or names.is_joined(one) or is_proxied(one) for one in owned
+        manifest["kind"] != "EndpointSlice" or names.is_joined(manifest) or is_proxied(manifest)
+        for manifest in owned
     )
 
 
@@ -219,12 +230,13 @@ def plan_objects(
         before = target.objects(key)
         planned.warnings += _settle(key, planner, target, clock)
         after = {
-            name: _printable(one, before.get(name)) for name, one in target.objects(key).items()
+            name: _printable(manifest, before.get(name))
+            for name, manifest in target.objects(key).items()
         }
         if key in guessed:  # Only the slices follow from endpoints alone.
             before, after = (
-                {name: one for name, one in some.items() if name[0] == "EndpointSlice"}
-                for some in (before, after)
+                {name: manifest for name, manifest in objects.items() if name[0] == "EndpointSlice"}
+                for objects in (before, after)
             )
         planned.add(before, after)
     return planned
@@ -234,15 +246,15 @@ def _settle(
     key: ServiceKey, planner: ServicePlanner, target: _FileCluster, clock: _SkippingClock
 ) -> list[str]:
     """Apply the plans of one service to ``target`` until none has a write. Return the warnings."""
-    found, warnings = target.service_import(key), list[str]()
-    foreign = found is not None and not names.is_our_import(found)
+    existing, warnings = target.service_import(key), list[str]()
+    foreign = existing is not None and not names.is_our_import(existing)
     for number in range(_PASSES):
         clock.elapsed += max(FAILBACK_SECONDS, GRACE_SECONDS)
-        changes = [one for one in planner.plan(key) if one.kind != "Event"]
+        changes = [change for change in planner.plan(key) if change.kind != "Event"]
         plans_import = any(change.kind == names.IMPORT_KIND for change in changes)
         if key in planner.foreign_imports or (foreign and plans_import):
             warnings = [f"{key}: another controller manages the existing ServiceImport"]
-            changes = [one for one in changes if one.kind != names.IMPORT_KIND]
+            changes = [change for change in changes if change.kind != names.IMPORT_KIND]
         for change in changes:
             if change.op is ChangeOp.DELETE:
                 target.delete(change.manifest)
@@ -259,7 +271,9 @@ def _printable(manifest: Manifest, before: Manifest | None) -> Manifest:
     if manifest is before:
         return manifest
     metadata = dict(manifest["metadata"])
-    if owners := [one for one in metadata.pop("ownerReferences", None) or () if one.get("uid")]:
+    if owners := [
+        owner for owner in metadata.pop("ownerReferences", None) or () if owner.get("uid")
+    ]:
         metadata["ownerReferences"] = owners
     kept = {name: value for name, value in manifest.items() if before or name != "status"}
     return kept | {"metadata": metadata}
@@ -272,7 +286,7 @@ def _assumed_exports(
 
     A global Service without a ServiceImport needs no such description. Also returns warnings.
     """
-    described = {one.key for one in inputs.exports}
+    described = {stated.key for stated in inputs.exports}
     ports: dict[ServiceKey, dict[str, str]] = {}
     for item in inputs.items:
         if item.key not in described:
@@ -280,8 +294,8 @@ def _assumed_exports(
             ports.setdefault(item.key, {}).update(named)
     assumed, warnings = {}, []
     for key, named in ports.items():
-        found = target.service_import(key)
-        if found is None and target.local(key).joined is not None:
+        existing = target.service_import(key)
+        if existing is None and target.local(key).joined is not None:
             continue
         if "" in named and len(named) > 1:
             warnings.append(
@@ -294,7 +308,7 @@ def _assumed_exports(
             {"name": name, "port": local.get(name) or number, "protocol": protocol}
             for number, (name, protocol) in enumerate(sorted(named.items()) or [("", "TCP")], 1)
         ]
-        spec = (found or {}).get("spec")
+        spec = (existing or {}).get("spec")
         spec = spec if isinstance(spec, dict) else {}
         properties = (
             ("ports", spec.get("ports") or listed),

@@ -79,36 +79,46 @@ class FileView(RemoteView):
         self, inputs: PlanInput, assumed: Mapping[ServiceKey, ExportedService]
     ) -> dict[str, dict[bytes, bytes]]:
         """Encode the input by cluster. The newest stamp wins, then the greatest value."""
-        invalid = {one.key for one in inputs.items} | {one.key for one in inputs.exports}
+        invalid = {stated.key for stated in inputs.items} | {
+            stated.key for stated in inputs.exports
+        }
         invalid = {key for key in invalid if not can_exist(key)}
         self.warnings += (f"{key}: not written: bad_service_name" for key in sorted(invalid))
         rows: list[tuple[int, bytes, bytes, str]] = []
         # A cluster without an export in the input is assumed to export like the others.
-        alike = {one.key: ExportedService(None, one.export.properties) for one in inputs.exports}
+        alike = {
+            stated.key: ExportedService(None, stated.export.properties) for stated in inputs.exports
+        }
         assumed = {**alike, **assumed}
         try:
-            for item in (one for one in inputs.items if one.key not in invalid):
+            for item in (candidate for candidate in inputs.items if candidate.key not in invalid):
                 name, export = item.stamp.cluster, assumed.get(item.key, ExportedService())
                 element = endpoint_element(name, item.key, item.endpoint)
                 rows.append((item.stamp.nanotime, element, endpoint_value(item.endpoint), name))
                 rows.append((-1, *export_entry(name, item.key, export), name))
-            for one in (one for one in inputs.exports if one.key not in invalid):
-                name = one.stamp.cluster
-                rows.append((one.stamp.nanotime, *export_entry(name, one.key, one.export), name))
+            for stated in (
+                candidate for candidate in inputs.exports if candidate.key not in invalid
+            ):
+                name = stated.stamp.cluster
+                rows.append(
+                    (stated.stamp.nanotime, *export_entry(name, stated.key, stated.export), name)
+                )
         except (CrdtError, TypeError, ValueError, OverflowError) as error:
             message = f"the input has a value that no agent could publish: {error}"
             raise InputError(
                 message, cure="pass the output of `encode` or `snapshot export`"
             ) from error
-        found: dict[str, dict[bytes, bytes]] = {}
+        elements_by_cluster: dict[str, dict[bytes, bytes]] = {}
         for _, element, value, name in sorted(rows):
-            found.setdefault(name, {})[element] = value
-        return found
+            elements_by_cluster.setdefault(name, {})[element] = value
+        return elements_by_cluster
 
     def _origin(
         self, name: str, elements: Mapping[bytes, bytes], settings: InventorySettings
     ) -> RemoteOrigin:
-        entries = [(one, at, ADD, value) for at, (one, value) in enumerate(elements.items(), 1)]
+        entries = [
+            (element, at, ADD, value) for at, (element, value) in enumerate(elements.items(), 1)
+        ]
         origin = RemoteOrigin(name)
         origin.elements = OriginSet.restored(Version(1, len(entries)), 0, entries)
         origin.index = ServiceIndex(origin.elements, settings.allowed.of(name))
@@ -127,6 +137,6 @@ def _omissions(key: ServiceKey, index: ServiceIndex, settings: InventorySettings
         network = opt_in_range(address)
         where = f"is imported only where `networks` lists {network}"
         yield f"{address!a} {where if network else 'is not an importable address'}"
-    reasons = Counter(refusal(one.ports) for _, one in index.visible(key))
+    reasons = Counter(refusal(endpoint.ports) for _, endpoint in index.visible(key))
     for reason in sorted(filter(None, reasons)):
         yield f"{plural(reasons[reason], 'endpoint')} not written: {reason}"

@@ -99,26 +99,26 @@ def readable_entry(raw: str) -> Json:
     return entry_json(_checked_entry(raw))
 
 
-def _identical(one: object, other: object) -> bool:
+def _identical(first: object, other: object) -> bool:
     """A fast test that implies :func:`_same`, but also distinguishes 2.0 from 2."""
     option = orjson.OPT_SORT_KEYS
     try:
-        return one == other and orjson.dumps(one, option=option) == orjson.dumps(
+        return first == other and orjson.dumps(first, option=option) == orjson.dumps(
             other, option=option
         )
     except orjson.JSONEncodeError:  # An integer exceeds 64 bits.
         return False
 
 
-def _same(one: object, other: object) -> bool:
-    """Compare JSON values, distinguishing true from 1. ``one`` must not be deeply nested."""
-    if isinstance(one, bool) or isinstance(other, bool):
-        return one is other
-    if isinstance(one, dict) and isinstance(other, dict):
-        return one.keys() == other.keys() and all(_same(one[key], other[key]) for key in one)
-    if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(_same, one, other))
-    return one == other
+def _same(first: object, other: object) -> bool:
+    """Compare JSON values, distinguishing true from 1. ``first`` must not be deeply nested."""
+    if isinstance(first, bool) or isinstance(other, bool):
+        return first is other
+    if isinstance(first, dict) and isinstance(other, dict):
+        return first.keys() == other.keys() and all(_same(first[key], other[key]) for key in first)
+    if isinstance(first, list) and isinstance(other, list):
+        return len(first) == len(other) and all(map(_same, first, other))
+    return first == other
 
 
 def different_fields(expected: Json, stated: Json) -> str:

@@ -193,10 +193,10 @@ def _signed_entries(decoded: Decoded) -> list[StatedEntry]:
 
 
 def _exported_items(entries: list[StatedEntry], source: str) -> list[Item]:
-    found = PlanInput()
+    plan_input = PlanInput()
     rows = [entry.to_json() for entry in entries if entry.kind in {"endpoint", "export"}]
-    found.read({"entries": rows}, source)
-    return found.items
+    plan_input.read({"entries": rows}, source)
+    return plan_input.items
 
 
 def _empty_copies(document: Json, entries: list[StatedEntry], source: str) -> Iterator[Copy]:

@@ -118,7 +118,9 @@ def _claims(snapshot: Snapshot) -> dict[str, _Claim]:
 
 def _rebuilt(head: Head, claim: _Claim) -> tuple[OriginSet | None, list[Problem]]:
     """Rebuild an origin's set (None on failure) and list its mismatches with the head."""
-    repeated = [key for key, times in Counter(e[0] for e in claim.entries).items() if times > 1]
+    repeated = [
+        key for key, times in Counter(entry[0] for entry in claim.entries).items() if times > 1
+    ]
     if repeated:
         return None, [Problem("repeated", f"{plural(len(repeated), 'duplicate element')}")]
     problems = []
@@ -126,16 +128,17 @@ def _rebuilt(head: Head, claim: _Claim) -> tuple[OriginSet | None, list[Problem]
     if later:
         message = f"{plural(later, 'entry', 'entries')} newer than the head"
         problems.append(Problem("beyond_head", message))
-    found = OriginSet.restored(head.version, head.floor, claim.entries)
-    if len(found) != head.count:
-        message = f"the entry count is {len(found)}, but the signed count is {head.count}"
+    rebuilt = OriginSet.restored(head.version, head.floor, claim.entries)
+    if len(rebuilt) != head.count:
+        message = f"the entry count is {len(rebuilt)}, but the signed count is {head.count}"
         problems.append(Problem("count_differs", message))
-    if found.root() != head.root:
+    if rebuilt.root() != head.root:
         message = (
-            f"the root is {found.root().hex()[:16]}, but the signed root is {head.root.hex()[:16]}"
+            f"the root is {rebuilt.root().hex()[:16]}, "
+            f"but the signed root is {head.root.hex()[:16]}"
         )
         problems.append(Problem("root_differs", message))
-    return found, problems
+    return rebuilt, problems
 
 
 def _signature(head: Head, record: Record, verifier: Verifier | None) -> tuple[str, list[Problem]]:
@@ -175,9 +178,9 @@ def _verdict(
     problems.extend(_head_problems(stated, head))
     signature, wrong = _signature(head, record, verifier)
     problems.extend(wrong)
-    found, wrong = _rebuilt(head, claim)
+    rebuilt, wrong = _rebuilt(head, claim)
     problems.extend(wrong)
-    shown = found if claim.valid and head.origin == stated.cluster else None
+    shown = rebuilt if claim.valid and head.origin == stated.cluster else None
     return Verdict(stated.cluster, entries, signature, tuple(problems)), shown
 
 

@@ -65,10 +65,10 @@ class Commits:
 
     def summary(self, since: int = 0) -> dict[str, float | int | None]:
         """Return the count and latency percentiles (ms) of commits from ``since`` (0 for all)."""
-        taken = (one.seconds for one in self._kept if one.at >= since)
+        taken = (commit.seconds for commit in self._kept if commit.at >= since)
         ordered = sorted(seconds for seconds in taken if seconds is not None)
-        found: dict[str, float | int | None] = {"count": len(ordered) if since else self.count}
+        figures: dict[str, float | int | None] = {"count": len(ordered) if since else self.count}
         for name, share in (("p50", 0.50), ("p95", 0.95), ("p99", 0.99), ("max", 1.0)):
             place = min(len(ordered) - 1, int(share * len(ordered)))
-            found[name] = round(1e3 * ordered[place], 3) if ordered else None
-        return found
+            figures[name] = round(1e3 * ordered[place], 3) if ordered else None
+        return figures

@@ -48,22 +48,37 @@ def _matters(decision: d.Decision) -> bool:
 def extract(entries: Iterable[Entry]) -> list[d.Decision]:
     """Return the decisions in force in 0.1 entries: per topic, the highest (order, author)."""
     cells = (entry for entry in entries if entry[2] == ADD and entry[0][1] in KIND_NAMES)
-    found = filter(None, (_read(element, stamp, value) for element, stamp, _, value in cells))
-    ranked = sorted(found, key=lambda one: (one.order, one.by, pack(one.setting), -one.at))
-    return list(filter(_matters, {one.topic: one for one in ranked}.values()))
+    readable = filter(None, (_read(element, stamp, value) for element, stamp, _, value in cells))
+    ranked = sorted(
+        readable,
+        key=lambda decision: (decision.order, decision.by, pack(decision.setting), -decision.at),
+    )
+    return list(filter(_matters, {decision.topic: decision for decision in ranked}.values()))
 
 
 def dump(decisions: Iterable[d.Decision]) -> bytes:
     """Serialize decisions for the journal."""
     return pack(
-        [[one.kind, one.subject, one.setting, one.order, one.by, one.at] for one in decisions]
+        [
+            [
+                decision.kind,
+                decision.subject,
+                decision.setting,
+                decision.order,
+                decision.by,
+                decision.at,
+            ]
+            for decision in decisions
+        ]
     )
 
 
 def load(data: bytes) -> d.Table:
     """Read the output of :func:`dump`."""
-    found = (d.Decision(kind, d.Subject(*subject), *rest) for kind, subject, *rest in unpack(data))
-    return {one.topic: replace(one, reason=_REASON) for one in found}
+    decisions = (
+        d.Decision(kind, d.Subject(*subject), *rest) for kind, subject, *rest in unpack(data)
+    )
+    return {decision.topic: replace(decision, reason=_REASON) for decision in decisions}
 
 
 def _command(decision: d.Decision) -> str:

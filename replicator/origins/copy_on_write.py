@@ -81,8 +81,8 @@ def put_all(blocks: Blocks, items: Collection[bytes]) -> Blocks:
         return (tuple(sorted(chain(*blocks, items))),)
     result, new = list(blocks or ((),)), sorted(items)
     # Each block is copied once, and from the last one, so that the places of the others stay.
-    for at, some in groupby(reversed(new), partial(_place, blocks)):
-        block = tuple(sorted(chain(result[at], some)))
+    for at, additions in groupby(reversed(new), partial(_place, blocks)):
+        block = tuple(sorted(chain(result[at], additions)))
         size = len(block) if len(block) <= BLOCK else ceil(len(block) / (len(block) // _HALF))
         result[at : at + 1] = (block[start : start + size] for start in range(0, len(block), size))
     return tuple(result)

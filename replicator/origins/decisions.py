@@ -199,7 +199,9 @@ def _from_fields(about: Sequence[Any], fields: Sequence[Any]) -> Decision | None
         return None
     if not all(type(number) is int and 0 <= number <= MOST_NUMBER for number in numbers):
         return None
-    if not isinstance(chain, list) or not all(isinstance(c, bytes) for c in (signature, *chain)):
+    if not isinstance(chain, list) or not all(
+        isinstance(part, bytes) for part in (signature, *chain)
+    ):
         return None
     kind, subject = about[0], Subject(*about[1:])
     right = order > 0 and is_label(by) and len(reason) <= MOST_REASON and chain
@@ -263,7 +265,7 @@ def described(decision: Decision) -> dict[str, Any]:
 
 def parse(document: Mapping[str, Any]) -> Decision:
     """Parse the output of :func:`described`. Raises :class:`InputError` if it is invalid."""
-    found = None
+    decision = None
     try:
         namespace, _, name = (document["service"] or "").partition("/")
         about = [document["kind"], document["cluster"] or "", namespace, name]
@@ -272,13 +274,13 @@ def parse(document: Mapping[str, Any]) -> Decision:
         texts = (document["signature"], *document["chain"])
         signature, *chain = (b64decode(text, validate=True) for text in texts)
         fields = [document["setting"], epoch, order, document["by"], at, document["reason"], until]
-        found = _from_fields(about, [*fields, signature, chain])
+        decision = _from_fields(about, [*fields, signature, chain])
     except (AttributeError, KeyError, TypeError, ValueError):
         pass
-    if found is None or len(found.element("x" * 63)) + len(found.value) > MOST_BYTES:
+    if decision is None or len(decision.element("x" * 63)) + len(decision.value) > MOST_BYTES:
         message = "the document is not a valid decision"
         raise InputError(message, cure="create and sign the decision with the replicator CLI")
-    return found
+    return decision
 
 
 # ---- making ------------------------------------------------------------------------------------
@@ -345,12 +347,19 @@ def holding(table: Mapping[Topic, Decision], wall_ns: int) -> Table:
 
     An extension applies with its drain or an earlier one, so any later drain or undrain ends it.
     """
-    found = {topic: decision for topic, decision in table.items() if decision.holds(wall_ns)}
-    for one in [one for one in found.values() if one.kind in DRAIN_EXTENSIONS]:
-        drain = found.get((DRAIN, one.subject))
-        if drain is None or not drain.has_effect or drain.order > one.epoch or drain.at > one.at:
-            del found[one.topic]
-    return found
+    in_force = {topic: decision for topic, decision in table.items() if decision.holds(wall_ns)}
+    for extension in [
+        decision for decision in in_force.values() if decision.kind in DRAIN_EXTENSIONS
+    ]:
+        drain = in_force.get((DRAIN, extension.subject))
+        if (
+            drain is None
+            or not drain.has_effect
+            or drain.order > extension.epoch
+            or drain.at > extension.at
+        ):
+            del in_force[extension.topic]
+    return in_force
 
 
 def is_forgotten(decision: Decision | None) -> bool:
@@ -410,24 +419,27 @@ class Rules:
         if not self.settings:
             return UNTOUCHED
         get = self.settings.get
-        whole, one = Subject(cluster), Subject(cluster, key.namespace, key.name)
-        drains = (get((DRAIN, whole)), get((DRAIN, one)))
-        weight = get((WEIGHT, one), get((WEIGHT, whole), FULL_WEIGHT))
+        whole, service = Subject(cluster), Subject(cluster, key.namespace, key.name)
+        drains = (get((DRAIN, whole)), get((DRAIN, service)))
+        weight = get((WEIGHT, service), get((WEIGHT, whole), FULL_WEIGHT))
         last = DRAINED_LAST in drains
-        evacuated = EVACUATED in {get((EVACUATE, whole)), get((EVACUATE, one))}
-        delay = get((CLOSE, one), get((CLOSE, whole)))
+        evacuated = EVACUATED in {get((EVACUATE, whole)), get((EVACUATE, service))}
+        delay = get((CLOSE, service), get((CLOSE, whole)))
         close_after = None if delay is None else parse_duration(str(delay))
         return Traffic(last or DRAINED in drains, last, int(weight), evacuated, close_after)
 
     def service_drain(self, cluster: str, key: ServiceKey) -> Traffic:
         """Return only the drain that names this Service, which alone applies to its members."""
-        one = Subject(cluster, key.namespace, key.name)
-        drain, evacuated = self.settings.get((DRAIN, one)), self.settings.get((EVACUATE, one))
+        service = Subject(cluster, key.namespace, key.name)
+        drain, evacuated = (
+            self.settings.get((DRAIN, service)),
+            self.settings.get((EVACUATE, service)),
+        )
         last = drain == DRAINED_LAST
         return Traffic(last or drain == DRAINED, last, evacuated=evacuated == EVACUATED)
 
     def stale_policy(self, key: ServiceKey) -> str | None:
         """Return a Service's stale policy, or None to use the configured policy."""
         whole = self.settings.get((STALE, Subject()))
-        found = self.settings.get((STALE, Subject("", key.namespace, key.name)), whole)
-        return None if found in (None, AS_CONFIGURED) else str(found)
+        policy = self.settings.get((STALE, Subject("", key.namespace, key.name)), whole)
+        return None if policy in (None, AS_CONFIGURED) else str(policy)

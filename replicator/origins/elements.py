@@ -69,7 +69,10 @@ def elements_of(cluster: str, service: LocalService) -> dict[bytes, bytes]:
     key = service.key
     if service.export is None:
         return {}
-    stated = {endpoint_element(cluster, key, one): endpoint_value(one) for one in service.endpoints}
+    stated = {
+        endpoint_element(cluster, key, endpoint): endpoint_value(endpoint)
+        for endpoint in service.endpoints
+    }
     stated.update([export_entry(cluster, key, service.export)])
     return stated
 

@@ -215,7 +215,9 @@ class RemoteOrigin:
         The ``offered`` record is preferred, because the key's intermediate CAs may have been
         renewed.
         """
-        offers = [one for one in (offered, self.record) if one and one.key_id == head.key_id]
+        offers = [
+            record for record in (offered, self.record) if record and record.key_id == head.key_id
+        ]
         if not offers:
             detail = f"a head from {self.origin} arrived before its certificate record"
             raise ProtocolError(detail, code="unknown_key")

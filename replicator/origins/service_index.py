@@ -86,17 +86,17 @@ def _deduplicated(endpoints: Iterable[tuple[bytes, Endpoint]]) -> list[bytes]:
 
     A newer release may distinguish endpoints by fields that this release ignores.
     """
-    found: list[bytes] = []
+    distinct: list[bytes] = []
     before, others = None, set[PortSet]()
-    for element, one in endpoints:
-        if before is None or one.address != before.address:
-            before, others = one, set()
-        elif one.ports == before.ports or one.ports in others:
+    for element, endpoint in endpoints:
+        if before is None or endpoint.address != before.address:
+            before, others = endpoint, set()
+        elif endpoint.ports == before.ports or endpoint.ports in others:
             continue
         else:
-            others.add(one.ports)
-        found.append(element)
-    return found
+            others.add(endpoint.ports)
+        distinct.append(element)
+    return distinct
 
 
 class ServiceIndex:
@@ -184,7 +184,7 @@ class ServiceIndex:
 
     def apply(self, changes: Iterable[Change]) -> set[ServiceKey]:
         """Apply a commit's changes and return the Services whose visible state may differ."""
-        found: set[ServiceKey] = set()
+        changed: set[ServiceKey] = set()
         added: dict[bytes, str] = {}  # Consecutive new endpoints of a Service are indexed together.
         last: ServiceKey | None = None
         for element, before, after, _ in changes:
@@ -193,7 +193,7 @@ class ServiceIndex:
                 self._insert_endpoints(last, added)
                 last, added = key, {}
             if key is not None:
-                found.add(key)
+                changed.add(key)
                 if key in self._read:
                     self._invalidate(key, element, stays=before is not None and after is not None)
             else:
@@ -205,8 +205,8 @@ class ServiceIndex:
             elif after is None:
                 self._discard(element, key)
         self._insert_endpoints(last, added)
-        self._revise(found)
-        return found
+        self._revise(changed)
+        return changed
 
     def _revise(self, keys: Iterable[ServiceKey]) -> None:
         revision = object()  # rule remote read
@@ -341,8 +341,8 @@ class ServiceIndex:
     def export(self, key: ServiceKey) -> ExportedService | None:
         """Return a Service's export, or None if it is not exported or not accepted."""
         element = self._exports.get(key) if self._allowed.offers_in(key.namespace) else None
-        found = None if element is None else self._set.get(element)
-        return None if found is None else projection.export_of(found[1])
+        entry = None if element is None else self._set.get(element)
+        return None if entry is None else projection.export_of(entry[1])
 
     def rejected(self, key: ServiceKey) -> Iterator[str]:
         """Return the addresses of an accepted service that are outside the allowed ranges."""
@@ -399,7 +399,9 @@ class ServiceIndex:
         known = last.known
         elements = list(self._elements_seen(key))
         stored = dict(zip(elements, self._set.stored(elements), strict=True))
-        fresh = [one for one, now in stored.items() if known.get(one, _UNREAD)[0] is not now]
+        fresh = [
+            element for element, now in stored.items() if known.get(element, _UNREAD)[0] is not now
+        ]
         if not fresh and last.whole and elements == last.elements:
             last.stale.clear()
             return
@@ -423,15 +425,15 @@ class ServiceIndex:
             if shown:
                 del last.elements[place], last.known[element]
                 edits.append((place, None))
-            found = self._set.get(element)
-            if found is None or element in self._hidden or not (shown or last.whole):
+            entry = self._set.get(element)
+            if entry is None or element in self._hidden or not (shown or last.whole):
                 continue
-            one = projection.endpoint_of(element, found[1])
-            if not shown and not last.has_room(place, one.address):
+            endpoint = projection.endpoint_of(element, entry[1])
+            if not shown and not last.has_room(place, endpoint.address):
                 return False
             last.elements.insert(place, element)
-            last.known[element] = stored, one
-            edits.append((place, one))
+            last.known[element] = stored, endpoint
+            edits.append((place, endpoint))
         last.endpoints = last.endpoints.edited(edits)
         return True
 
@@ -446,11 +448,11 @@ class ServiceIndex:
 
     def _states(self, elements: Iterable[bytes]) -> Iterator[tuple[bytes, int, bytes]]:
         for element in elements:
-            found = self._set.get(element)
-            assert found is not None  # noqa: S101 - the set and index are updated together
-            yield element, found[0], found[1]
+            entry = self._set.get(element)
+            assert entry is not None  # noqa: S101 - the set and index are updated together
+            yield element, entry[0], entry[1]
 
     def cluster(self) -> projection.ClusterInfo | None:
         """Return the origin's cluster metadata, if it has published any."""
-        found = None if self._cluster is None else self._set.get(self._cluster)
-        return None if found is None else projection.cluster_info(found[1])
+        entry = None if self._cluster is None else self._set.get(self._cluster)
+        return None if entry is None else projection.cluster_info(entry[1])

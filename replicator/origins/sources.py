@@ -159,9 +159,11 @@ def keeps(current: Candidate | None, candidates: Sequence[Candidate], avoid: int
     """
     if current is None or current.number == avoid:
         return False
-    writers = [c for c in candidates if c.direct and c.number != avoid]
+    writers = [
+        candidate for candidate in candidates if candidate.direct and candidate.number != avoid
+    ]
     if current.direct:
-        return not any(c.version.epoch > current.version.epoch for c in writers)
+        return not any(candidate.version.epoch > current.version.epoch for candidate in writers)
     return not writers
 
 

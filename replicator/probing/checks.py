@@ -68,10 +68,11 @@ def _find_backlogs(table: Table, eligibility: Eligibility, now: float) -> None:
         if place.level not in {CLUSTER, ZONE} or now - answered_at >= _BACKLOG_SECONDS:
             continue
         awaited = {
-            one.kind.service
-            for one in place.failing
-            if one.seen.accepted_at < answered_at <= one.seen.failed_at and not one.is_set_aside()
-            if eligibility.may_mark_down(one.groups[-1]) and is_fully_probed(table, one.port)
+            target.kind.service
+            for target in place.failing
+            if target.seen.accepted_at < answered_at <= target.seen.failed_at
+            and not target.is_set_aside()
+            if eligibility.may_mark_down(target.groups[-1]) and is_fully_probed(table, target.port)
         }
         long_at = now if len(awaited) > _FEW_SERVICES else before.get(place, -inf)
         if awaited and now - long_at < _LAST_FEW_SECONDS:

@@ -19,9 +19,9 @@ def probed_numbers(ports: PortSet) -> tuple[int, ...]:
 
     A number that is listed under several names is left out if any of those entries is unsafe.
     """
-    tcp = [one for one in ports or () if one.protocol == "TCP"]
-    skipped = {one.port for one in tcp if not may_probe(one)}
-    return tuple(dict.fromkeys(one.port for one in tcp if one.port and one.port not in skipped))
+    tcp = [port for port in ports or () if port.protocol == "TCP"]
+    skipped = {port.port for port in tcp if not may_probe(port)}
+    return tuple(dict.fromkeys(port.port for port in tcp if port.port and port.port not in skipped))
 
 
 @lru_cache(maxsize=1024)

@@ -47,7 +47,7 @@ class ProxyCheck:
         if (
             target.seen.failures
             or not target.ever_accepted
-            or any(g.status.down for g in target.groups)
+            or any(group.status.down for group in target.groups)
         ):
             return True
         if probe.started >= sample.next_at:

@@ -72,13 +72,15 @@ class Quarantine:
     def readmit(self, cluster: str, monitor: PathMonitor, now: float) -> None:
         """Retry one service, unless a new table would delay a verdict or a recovery."""
         excluded, task = self.excluded[cluster], _task(cluster)
-        key = next((one for one in excluded if not self._defects.is_waiting(task, one)), None)
+        key = next(
+            (service for service in excluded if not self._defects.is_waiting(task, service)), None
+        )
         if key is None:
             self._due_since.pop(cluster, None)
             return
         waited = now - self._due_since.setdefault(cluster, now)
         path = monitor.path
-        recovers = path.recovering or any(one.recovering for one in path.verdicts.values())
+        recovers = path.recovering or any(verdict.recovering for verdict in path.verdicts.values())
         is_calm = not (recovers or path.loss.percent or monitor.schedule.suspicious)
         if waited >= (_READMIT_SECONDS if is_calm else _PATIENCE_SECONDS):
             del excluded[key], self._due_since[cluster]

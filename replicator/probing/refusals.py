@@ -15,8 +15,10 @@ def refusing_ports(table: Table) -> set[ServicePort]:
     That suggests a wrong ``targetPort``. Nothing is returned if several services refuse and no
     probe of the cluster has ever succeeded, because a firewall is then the likelier cause.
     """
-    refused = (one.tried for one in table.families.values() if Result.REFUSED in one.results)
-    found = {
+    refused = (
+        family.tried for family in table.families.values() if Result.REFUSED in family.results
+    )
+    ports = {
         port
         for key in table.services.keys() & set().union(*refused)
         for port, group in table.services[key].ports.items()
@@ -24,5 +26,5 @@ def refusing_ports(table: Table) -> set[ServicePort]:
         and group.seen.failures >= _REFUSALS
         and {target.result for target in group.targets} - {None} == {Result.REFUSED}
     }
-    is_alone = len({port.service for port in found}) == 1
-    return found if table.cluster.ever_accepted or is_alone else set()
+    is_alone = len({port.service for port in ports}) == 1
+    return ports if table.cluster.ever_accepted or is_alone else set()

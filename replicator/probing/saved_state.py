@@ -44,7 +44,7 @@ class PathState:
     @property
     def zones(self) -> dict[str, Verdict]:
         """The saved reachability of each zone, by name."""
-        return {scope.zone: one for scope, one in self.verdicts.items() if scope.zone}
+        return {scope.zone: verdict for scope, verdict in self.verdicts.items() if scope.zone}
 
     @property
     def services(self) -> set[ServiceKey]:
@@ -59,8 +59,12 @@ class PathState:
         return replace(
             self,
             path=replace(self.path, congested=self.path.congested - services),
-            anchors=tuple(one for one in self.anchors if one.service not in services),
-            verdicts={s: one for s, one in self.verdicts.items() if s.service not in services},
+            anchors=tuple(anchor for anchor in self.anchors if anchor.service not in services),
+            verdicts={
+                scope: verdict
+                for scope, verdict in self.verdicts.items()
+                if scope.service not in services
+            },
         )
 
 
@@ -75,10 +79,12 @@ def capture(table: Table, path: DataPath) -> PathState:
 
     Outages that moved no traffic are left out, because they tell a leader on another node nothing.
     """
-    nodes = (one for one in table.nodes.values() if one.status.avoided)
-    places = (*(one for one in table.zones.values() if one.ever_accepted), *nodes)
-    verdicts = {one.scope: _saved(one) for one in places}
-    verdicts |= _within_limit({key: dict(_entries(one)) for key, one in table.services.items()})
+    nodes = (node for node in table.nodes.values() if node.status.avoided)
+    places = (*(zone for zone in table.zones.values() if zone.ever_accepted), *nodes)
+    verdicts = {place.scope: _saved(place) for place in places}
+    verdicts |= _within_limit(
+        {key: dict(_entries(service)) for key, service in table.services.items()}
+    )
     ports = (
         kind
         for service in table.services.values()
@@ -86,7 +92,9 @@ def capture(table: Table, path: DataPath) -> PathState:
         if port.ever_accepted and port.targets
     )
     wide = (table.cluster, *table.zones.values())
-    corroborated = frozenset(one.scope for one in wide if one.status.avoided and one.corroborated)
+    corroborated = frozenset(
+        place.scope for place in wide if place.status.avoided and place.corroborated
+    )
     anchors = tuple(islice(ports, _ANCHORS))
     return PathState(path, anchors, table.cluster.status.outages, verdicts, corroborated)
 
@@ -98,13 +106,17 @@ def _within_limit(
 
     Half of the entries go to faults before any working port is saved.
     """
-    working = {key for key, one in services.items() if all(v is ACCEPTED for v in one.values())}
+    working = {
+        key
+        for key, verdicts in services.items()
+        if all(verdict is ACCEPTED for verdict in verdicts.values())
+    }
 
     def cost(key: ServiceKey) -> float:
         return len(services[key]) * (1 if key in working else _FAULT_COST)
 
     chosen: dict[VerdictScope, Verdict] = {}
-    order = in_turns(sorted(services, key=working.__contains__), lambda k: k.namespace, cost)
+    order = in_turns(sorted(services, key=working.__contains__), lambda key: key.namespace, cost)
     faulty = [key for key in order if key not in working]
     for keys, limit in ((faulty, SAVED_ENTRIES // 2), (order, SAVED_ENTRIES)):
         for key in keys:
@@ -114,14 +126,16 @@ def _within_limit(
 
 
 def _entries(service: Service) -> Iterator[tuple[VerdictScope, Verdict]]:
-    ports = [one for one in service.ports.values() if one.ever_accepted]
+    ports = [port for port in service.ports.values() if port.ever_accepted]
     if ports and service.status.avoided:
         yield service.scope, _saved(service)
-        yield from ((one.scope, ACCEPTED) for one in ports)
+        yield from ((port.scope, ACCEPTED) for port in ports)
     else:
-        yield from ((one.scope, _saved(one)) for one in ports)
+        yield from ((port.scope, _saved(port)) for port in ports)
     yield from (
-        (one.scope, _saved(one)) for one in service.endpoints.values() if one.status.avoided
+        (endpoint.scope, _saved(endpoint))
+        for endpoint in service.endpoints.values()
+        if endpoint.status.avoided
     )
 
 

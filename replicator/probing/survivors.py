@@ -16,12 +16,12 @@ from replicator.routing.model import VerdictScope
 def candidates(table: Table) -> Iterator[Target]:
     """Yield the machines of the places that are down; see :meth:`Table.is_machine`."""
     places = table.cluster, *table.zones.values()
-    down = (one for one in places if one.status.down)
-    if any(0 < one.by_certainty[Certainty.POD] < len(one.targets) for one in down):
+    down = (place for place in places if place.status.down)
+    if any(0 < place.by_certainty[Certainty.POD] < len(place.targets) for place in down):
         for key, publication in table.publications.items():
             if publication.is_mixed and key in table.services:
                 machines = filter(table.is_machine, table.services[key].targets)
-                yield from (one for one in machines if _place(table, one).status.down)
+                yield from (target for target in machines if _place(table, target).status.down)
 
 
 def _place(table: Table, machine: Target) -> Place:
@@ -33,7 +33,7 @@ def _place(table: Table, machine: Target) -> Place:
 def answering(table: Table) -> frozenset[VerdictScope]:
     """Return the machines that have kept answering while the pods around them failed."""
     return frozenset(
-        VerdictScope(service=one.kind.service, address=one.address)
-        for one in candidates(table)
-        if _place(table, one).seen.fails_unlike(one.seen)
+        VerdictScope(service=target.kind.service, address=target.address)
+        for target in candidates(table)
+        if _place(table, target).seen.fails_unlike(target.seen)
     )

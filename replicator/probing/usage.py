@@ -40,13 +40,13 @@ class Usage:
                 self.in_use[service] = None
             else:
                 self.in_use.pop(service, None)
-        return [one for one in services if one.failing and self._is_needed(one)]
+        return [service for service in services if service.failing and self._is_needed(service)]
 
     def _next_round(self) -> list[Service]:
-        if not (some := list(islice(self._unchecked, _ROUND_SIZE))):
+        if not (services := list(islice(self._unchecked, _ROUND_SIZE))):
             self._unchecked = iter(list(self._table.services.values()))
-            some = list(islice(self._unchecked, _ROUND_SIZE))
-        return some
+            services = list(islice(self._unchecked, _ROUND_SIZE))
+        return services
 
     def _is_needed(self, service: Service) -> bool:
         """Whether clients urgently need this failing service to recover in this cluster.

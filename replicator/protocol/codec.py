@@ -87,11 +87,11 @@ def _some_head(value: object) -> Head:
     return head
 
 
-def _hello(f: list[Any]) -> m.Hello:
-    if f[8:] and type(f[5]) is int:  # release 0.1 sends nine fields, with its epoch here
+def _hello(fields: list[Any]) -> m.Hello:
+    if fields[8:] and type(fields[5]) is int:  # release 0.1 sends nine fields, with its epoch here
         message = "the agents run incompatible releases"
         raise ProtocolError(message, cure="upgrade the older agent", code="protocol_version")
-    minor, clusterset, cluster, instance, uid, software, frame_limit = f[:7]
+    minor, clusterset, cluster, instance, uid, software, frame_limit = fields[:7]
     return m.Hello(
         minor=w.integer(minor, "a version"),
         clusterset=w.text(clusterset, "a clusterset"),
@@ -103,11 +103,11 @@ def _hello(f: list[Any]) -> m.Hello:
     )
 
 
-def _record(f: list[Any]) -> m.Record:
-    chain = w.listed(f[2], "a chain", 1, _CHAIN_LIMIT)
+def _record(fields: list[Any]) -> m.Record:
+    chain = w.listed(fields[2], "a chain", 1, _CHAIN_LIMIT)
     return m.Record(
-        w.label(f[0], "an origin"),
-        w.binary(f[1], "a key id", _KEY_ID_LIMIT),
+        w.label(fields[0], "an origin"),
+        w.binary(fields[1], "a key id", _KEY_ID_LIMIT),
         tuple(w.binary(item, "a certificate", _CERTIFICATE_LIMIT) for item in chain),
     )
 
@@ -130,16 +130,20 @@ def _reach(value: object) -> m.Reach | None:
     return m.Reach(w.version(epoch, stamp), w.integer(clusters, "a number"))
 
 
-def _heads(f: list[Any]) -> m.Heads:
-    return m.Heads(tuple(_advert(item) for item in w.listed(f[0], "a list of heads", 0)))
+def _heads(fields: list[Any]) -> m.Heads:
+    return m.Heads(tuple(_advert(item) for item in w.listed(fields[0], "a list of heads", 0)))
 
 
-def _want(f: list[Any]) -> m.Want:
-    return m.Want(w.label(f[0], "an origin"), w.version(f[1], f[2]), w.boolean(f[3], "a flag"))
+def _want(fields: list[Any]) -> m.Want:
+    return m.Want(
+        w.label(fields[0], "an origin"),
+        w.version(fields[1], fields[2]),
+        w.boolean(fields[3], "a flag"),
+    )
 
 
-def _stop(f: list[Any]) -> m.Stop:
-    return m.Stop(w.label(f[0], "an origin"))
+def _stop(fields: list[Any]) -> m.Stop:
+    return m.Stop(w.label(fields[0], "an origin"))
 
 
 def _entry(value: object, start: int, to: int) -> Entry:
@@ -163,17 +167,17 @@ def _chunk(start: object, to: object, rows: object) -> tuple[int, int, tuple[Ent
     return first, last, tuple([_entry(item, first, last) for item in listed])
 
 
-def _transfer(f: list[Any]) -> m.Transfer:
-    head = _head(f[6])
-    origin, epoch = w.label(f[0], "an origin"), w.integer(f[1], "an epoch")
-    start, to, entries = _chunk(f[3], f[4], f[5])
+def _transfer(fields: list[Any]) -> m.Transfer:
+    head = _head(fields[6])
+    origin, epoch = w.label(fields[0], "an origin"), w.integer(fields[1], "an epoch")
+    start, to, entries = _chunk(fields[3], fields[4], fields[5])
     if head is not None and (head.origin, head.epoch, head.stamp) != (origin, epoch, to):
         raise w.bad("a head that matches the chunk's origin, epoch and stamp")
-    return m.Transfer(origin, epoch, w.boolean(f[2], "a flag"), start, to, entries, head)
+    return m.Transfer(origin, epoch, w.boolean(fields[2], "a flag"), start, to, entries, head)
 
 
-def _beat(f: list[Any]) -> m.Beat:
-    sent, echo_sent, echo_received, digest = f[:4]
+def _beat(fields: list[Any]) -> m.Beat:
+    sent, echo_sent, echo_received, digest = fields[:4]
     return m.Beat(
         w.integer(sent, "a time"),
         w.integer(echo_sent, "a time"),
@@ -182,22 +186,22 @@ def _beat(f: list[Any]) -> m.Beat:
     )
 
 
-def _reject(f: list[Any]) -> m.Reject:
-    return m.Reject(w.text(f[0], "a code"), w.text(f[1], "a detail"))
+def _reject(fields: list[Any]) -> m.Reject:
+    return m.Reject(w.text(fields[0], "a code"), w.text(fields[1], "a detail"))
 
 
-def _decided(f: list[Any]) -> m.Decided:
-    element, value = (w.binary(part, "a decision", _DECISION_LIMIT) for part in f[:2])
+def _decided(fields: list[Any]) -> m.Decided:
+    element, value = (w.binary(part, "a decision", _DECISION_LIMIT) for part in fields[:2])
     return m.Decided(element, value)
 
 
-def _question(f: list[Any]) -> m.Question:
-    return m.Question(w.integer(f[0], "a number"), w.text(f[1], "a path"))
+def _question(fields: list[Any]) -> m.Question:
+    return m.Question(w.integer(fields[0], "a number"), w.text(fields[1], "a path"))
 
 
-def _answer(f: list[Any]) -> m.Answer:
-    number, status = w.integer(f[0], "a number"), w.integer(f[1], "a status")
-    return m.Answer(number, status, w.binary(f[2], "an answer", ANSWER_LIMIT))
+def _answer(fields: list[Any]) -> m.Answer:
+    number, status = w.integer(fields[0], "a number"), w.integer(fields[1], "a status")
+    return m.Answer(number, status, w.binary(fields[2], "an answer", ANSWER_LIMIT))
 
 
 _DECODERS: dict[int, tuple[int, Callable[[list[Any]], m.Message]]] = {

@@ -73,9 +73,9 @@ class Refused:
         key = fingerprint(certificate)
         legacy = sha256(certificate.public_bytes(Encoding.DER)).hexdigest()
         names = {_name(identity), key, key[:16], legacy[:32], legacy[:16]}
-        found = {entry: key for entry in self.entries if entry.lower() in names}
-        self.matched.update(found)
-        return bool(found)
+        matches = {entry: key for entry in self.entries if entry.lower() in names}
+        self.matched.update(matches)
+        return bool(matches)
 
     def certificate_entries(self) -> list[tuple[str, str]]:
         """Return (entry, key ID) for the entries that matched by a certificate's hash."""

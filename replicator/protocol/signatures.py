@@ -223,7 +223,9 @@ class Period:
 
 def latest_first(certificates: Sequence[x509.Certificate]) -> list[x509.Certificate]:
     """Sort certificates by their expiry, the latest first."""
-    return sorted(certificates, key=lambda one: one.not_valid_after_utc, reverse=True)
+    return sorted(
+        certificates, key=lambda certificate: certificate.not_valid_after_utc, reverse=True
+    )
 
 
 def trusted_path(

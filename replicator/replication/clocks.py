@@ -69,7 +69,11 @@ def clock_problems(measured: Mapping[str, Exchange]) -> list[Problem]:
 
     If at least two peers and a majority are skewed, the local clock is reported instead.
     """
-    off = {cluster: one.offset_ns / 1e9 for cluster, one in measured.items() if one.is_off}
+    off = {
+        cluster: measurement.offset_ns / 1e9
+        for cluster, measurement in measured.items()
+        if measurement.is_off
+    }
     if len(off) > 1 and 2 * len(off) > len(measured):
         offsets = ", ".join(
             f"{cluster} {seconds:+.1f} s" for cluster, seconds in sorted(off.items())

@@ -130,8 +130,10 @@ class Receiving:
 
     def kept_out(self) -> dict[Origin, ProtocolError]:
         """Return the origins whose last head was rejected for key validity or quota."""
-        found = sorted(self._rejected.items())
-        return {origin: error for origin, (epoch, error) in found if self._takes(origin, epoch)}
+        rejections = sorted(self._rejected.items())
+        return {
+            origin: error for origin, (epoch, error) in rejections if self._takes(origin, epoch)
+        }
 
     def problems(self) -> list[Problem]:
         """Report origins whose updates are being rejected."""

@@ -232,8 +232,8 @@ class Announcements:
         order = sorted(
             session.pending_adverts, key=lambda origin: (origin != session.cluster, origin)
         )
-        found = [advert for advert in map(self._advert, order) if advert is not None]
-        adverts = [self._with_reach(advert, session) for advert in found]
+        known_adverts = [advert for advert in map(self._advert, order) if advert is not None]
+        adverts = [self._with_reach(advert, session) for advert in known_adverts]
         session.pending_adverts -= {advert.origin for advert in adverts}
         starts = range(0, len(adverts), _ADVERTS) or [0] * always
         for start in starts:
@@ -276,7 +276,7 @@ class Announcements:
     def digest(self) -> bytes:
         """Return a hash of all heads, which is equal on two replicas when they have converged."""
         if self._digest is None:
-            heads = [self._own.published_head, *(one.head for one in self._remotes.values())]
+            heads = [self._own.published_head, *(remote.head for remote in self._remotes.values())]
             rows = {
                 head.origin: (head.origin, *head.version, head.floor, head.count, head.root)
                 for head in heads

@@ -130,7 +130,7 @@ class Session:
         if record.origin not in self.wanting and record.origin not in self.enquiries:
             return
         self.records[record.origin] = record
-        kept = sum(len(item) for one in self.records.values() for item in one.chain)
+        kept = sum(len(item) for known in self.records.values() for item in known.chain)
         if kept > _RECORDS_LIMIT:
             detail = f"the certificates that {self.cluster} sent exceed {_RECORDS_LIMIT} bytes"
             raise ProtocolError(detail, code="too_large")

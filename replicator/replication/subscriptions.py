@@ -50,7 +50,7 @@ class Subscriptions:
     def claim(self, session: Session, now: float) -> list[Effect]:
         """Request unknown origins that the peer advertises, up to the claim limit."""
         effects: list[Effect] = []
-        room = CLAIMS - sum(one.source == session.number for one in self.claimed.values())
+        room = CLAIMS - sum(claimed.source == session.number for claimed in self.claimed.values())
         while session.named and (room > 0 or session.cluster in session.named):
             mine = session.cluster in session.named
             origin = session.cluster if mine else next(iter(session.named))
@@ -75,23 +75,25 @@ class Subscriptions:
         """Return whether the claims staged from ``cluster`` exceed one transfer's size limit."""
         if remote.origin not in self.claimed:
             return False
-        ours = {number for number, one in self._sessions.items() if one.cluster == cluster}
-        staged = (one.intake.size for one in self.claimed.values() if one.source in ours)
+        ours = {number for number, session in self._sessions.items() if session.cluster == cluster}
+        staged = (
+            claimed.intake.size for claimed in self.claimed.values() if claimed.source in ours
+        )
         return sum(staged) > remote.intake.limit
 
     def _candidates(self, origin: Origin) -> list[Candidate]:
         """Return the connected peers that can serve ``origin``."""
-        found = []
+        candidates = []
         for number, session in sorted(self._sessions.items()):
             writes = session.cluster == origin
             advert = session.adverts.get(origin)
             if session.peer is not None and (advert is not None or writes):
                 version = ZERO if advert is None else advert.version
                 takes = origin in session.cursors
-                found.append(
+                candidates.append(
                     Candidate(number, writes, version, session.rtt_ns, session.cluster, takes)
                 )
-        return found
+        return candidates
 
     def _stays(self, remote: RemoteOrigin, avoid: int | None) -> bool:
         """Return whether the source is open and no other session connects to the origin.
@@ -116,7 +118,9 @@ class Subscriptions:
         if self._stays(remote, avoid):
             return []
         candidates = self._candidates(remote.origin)
-        current = next((c for c in candidates if c.number == remote.source), None)
+        current = next(
+            (candidate for candidate in candidates if candidate.number == remote.source), None
+        )
         if keeps(current, candidates, avoid):
             return []
         chosen = best(candidates, avoid)
@@ -133,7 +137,9 @@ class Subscriptions:
         effects = self._leave(remote)
         remote.source = number
         remote.supply.progressed(now)
-        others = (s for n, s in self._sessions.items() if n != number)
+        others = (
+            session for other_number, session in self._sessions.items() if other_number != number
+        )
         if any(remote.origin in session.cursors for session in others):
             self._sessions[number].pending_adverts.add(remote.origin)  # report downstream progress
         return [*effects, *self.ask(remote)]
@@ -167,8 +173,8 @@ class Subscriptions:
         effects = [*self.stop(remote), *self.assign(remote, now)]
         waiting = [
             origin
-            for origin, one in self.claimed.items()
-            if one.source is None and one.supply.shunned == number
+            for origin, claimed in self.claimed.items()
+            if claimed.source is None and claimed.supply.shunned == number
         ]
         for origin in waiting[:-CLAIMS]:
             del self.claimed[origin]  # until a peer advertises it again
@@ -184,7 +190,9 @@ class Subscriptions:
     def release(self, number: int, now: float) -> list[Effect]:
         """Find new sources for the origins that a closed session supplied."""
         effects: list[Effect] = []
-        offers = [one.adverts for one in self._sessions.values() if one.peer is not None]
+        offers = [
+            session.adverts for session in self._sessions.values() if session.peer is not None
+        ]
         for origin, remote in self._all():
             if remote.source == number:
                 remote.source = None

@@ -104,6 +104,10 @@ class Tombstones:
     def _waited_for(self) -> list[Acknowledged]:
         """Return the acknowledgements that limit garbage collection."""
         mine, sessions = self._own.origin, self._sessions.values()
-        linked = {s.cluster for s in sessions if s.peer is not None and mine in s.cursors}
+        linked = {
+            session.cluster
+            for session in sessions
+            if session.peer is not None and mine in session.cursors
+        }
         clusters = self._acknowledged.keys() | self._remotes.keys()
         return waited_for(self._acknowledged, linked, len(clusters))

@@ -61,11 +61,11 @@ def chosen(
     """
     if len(others) < MESH_CLUSTERS:
         return frozenset(others)
-    found = _picked(me, others, rtts, kept)
+    picked = _picked(me, others, rtts, kept)
     answering = [name for name in others if name not in lost]
     if lost and answering:
-        found |= _picked(me, answering, rtts, kept)
-    return frozenset(found)
+        picked |= _picked(me, answering, rtts, kept)
+    return frozenset(picked)
 
 
 class Overlay:
@@ -91,4 +91,8 @@ class Overlay:
                 outbound += [session] if session.dialled else []
         self.chosen = chosen(self._me, others, self._rtts, kept=self.chosen, lost=lost)
         needed = self.chosen
-        return [s.number for s in outbound if s.cluster in others and s.cluster not in needed]
+        return [
+            session.number
+            for session in outbound
+            if session.cluster in others and session.cluster not in needed
+        ]

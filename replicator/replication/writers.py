@@ -166,7 +166,7 @@ class Writers:
 
     def problems(self, now: float) -> list[Problem]:
         """Report other writers of the local origin, and conflicting heads of remote origins."""
-        found = []
+        problems = []
         if len(self._conflicts) == OFTEN and now - self._conflicts[0] <= WITHIN:
             cluster = self._own.origin
             message = (
@@ -176,13 +176,13 @@ class Writers:
                 "stop the other agent, or give it its own cluster ID and certificate; to run "
                 "several agents in one cluster, set lease.enabled on each"
             )
-            found.append(Problem("rival_writer", message, cure))
+            problems.append(Problem("rival_writer", message, cure))
         if self._out_of_reach == self._last_epoch():
-            found.append(_out_of_reach(self._own.origin))
+            problems.append(_out_of_reach(self._own.origin))
         for origin, remote in sorted(self._remotes.items()):
             if remote.evidence is not None:
-                found.append(_equivocation(origin, remote.equivocations, *remote.evidence))
-        return found
+                problems.append(_equivocation(origin, remote.equivocations, *remote.evidence))
+        return problems
 
 
 def _differs(advert: m.Advert, head: Head) -> bool:

@@ -93,10 +93,13 @@ def usable_backends(inputs: Inputs, route: Route) -> set[Backend]:
         backend
         for name, part in route.clusters.items()
         if rank_of(inputs, name)[0] <= Rank.LOSSY
-        for one in part.endpoints
-        if one.ready and not one.terminating and one.zone not in part.unreachable_zones
-        if one.node not in part.unreachable_nodes and one.address not in part.unreachable_addresses
-        for backend in backends_of(one)
+        for endpoint in part.endpoints
+        if endpoint.ready
+        and not endpoint.terminating
+        and endpoint.zone not in part.unreachable_zones
+        if endpoint.node not in part.unreachable_nodes
+        and endpoint.address not in part.unreachable_addresses
+        for backend in backends_of(endpoint)
     }
 
 
@@ -111,16 +114,18 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
     in_use = {
         backend.socket
         for part in route.clusters.values()
-        for one in part.endpoints
-        if one.ready
-        for backend in backends_of(one)
+        for endpoint in part.endpoints
+        if endpoint.ready
+        for backend in backends_of(endpoint)
     }
     risky = route.summary.still_listed or any(
-        one.doubted or one.lossy for name, one in inputs.conditions.items() if name in route.active
+        condition.doubted or condition.lossy
+        for name, condition in inputs.conditions.items()
+        if name in route.active
     )
-    found: Verdicts = {}
+    by_cluster: Verdicts = {}
     for name, part in route.clusters.items():
-        decided = found[name] = {}
+        decided = by_cluster[name] = {}
         condition = inputs.conditions.get(name, HEALTHY)
         for routed, published in zip(part.endpoints, part.published, strict=True):
             rule = _rule(inputs, condition, part, published, risky=risky)
@@ -134,7 +139,7 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
                     decided[backend] = Stay.NO_ALTERNATIVE
                 else:
                     decided[backend] = _for_protocol(rule, backend, routed)
-    return found
+    return by_cluster
 
 
 def _may_switch_family(

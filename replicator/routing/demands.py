@@ -65,16 +65,16 @@ class Demand:
 
 def groups_of(inputs: Inputs) -> dict[Group, int]:
     """Count a service's ready endpoints by cluster, IP family and ports, scaled by weight."""
-    found: dict[Group, int] = {}
+    groups: dict[Group, int] = {}
     for cluster, endpoints in inputs.endpoints.items():
         # A cluster with weight 0 is only used as a last resort, and then in full.
         weight = inputs.conditions.get(cluster, HEALTHY).weight or FULL_WEIGHT
         for (ports, family, ready), count in endpoints.census.items():
             if ready:
-                found[Group(cluster, family, ports)] = share(count, weight)
+                groups[Group(cluster, family, ports)] = share(count, weight)
             else:
-                found.setdefault(Group(cluster, family, ports), 0)
-    return found
+                groups.setdefault(Group(cluster, family, ports), 0)
+    return groups
 
 
 def demands_of(inputs: Inputs, groups: dict[Group, int]) -> tuple[list[Demand], list[Group]]:
@@ -109,11 +109,11 @@ def demands_of(inputs: Inputs, groups: dict[Group, int]) -> tuple[list[Demand], 
 
 def ready_by_family(endpoints: Endpoints) -> Counter[str]:
     """Count the ready endpoints in each IP family that has any."""
-    found = Counter[str]()
+    counts = Counter[str]()
     for (_, family, ready), count in endpoints.census.items():
         if ready:
-            found[family] += count
-    return found
+            counts[family] += count
+    return counts
 
 
 def ready_pods(endpoints: Endpoints) -> int:
@@ -126,4 +126,8 @@ def providers_of(inputs: Inputs, demands: list[Demand]) -> tuple[tuple[str, ...]
 
     The result is empty without a Service, because it is then unknown what clients use.
     """
-    return tuple({tuple(d.ready) for d in demands}) if inputs.ports or inputs.families else ()
+    return (
+        tuple({tuple(demand.ready) for demand in demands})
+        if inputs.ports or inputs.families
+        else ()
+    )

@@ -51,17 +51,17 @@ def zone_states(part: ClusterRoute) -> dict[str, str]:
     states: dict[str, str] = {}
     # Terminating endpoints get traffic only while the cluster has no ready one.
     terminating = part.state is State.ACTIVE and not part.endpoints.ready
-    for one in part.endpoints:
-        if not one.zone or states.get(one.zone) == State.ACTIVE:
+    for endpoint in part.endpoints:
+        if not endpoint.zone or states.get(endpoint.zone) == State.ACTIVE:
             continue
-        if one.ready or (terminating and one.serving):
-            states[one.zone] = State.ACTIVE.value
-        elif isinstance(one, Fallback):
-            states[one.zone] = "fallback"
-        elif part.state is State.EXCLUDED or _is_unreachable(part, one):
-            states.setdefault(one.zone, State.EXCLUDED.value)
-        elif states.get(one.zone) != "fallback":
-            states[one.zone] = State.STANDBY.value
+        if endpoint.ready or (terminating and endpoint.serving):
+            states[endpoint.zone] = State.ACTIVE.value
+        elif isinstance(endpoint, Fallback):
+            states[endpoint.zone] = "fallback"
+        elif part.state is State.EXCLUDED or _is_unreachable(part, endpoint):
+            states.setdefault(endpoint.zone, State.EXCLUDED.value)
+        elif states.get(endpoint.zone) != "fallback":
+            states[endpoint.zone] = State.STANDBY.value
     return dict(sorted(states.items()))
 
 
@@ -87,20 +87,20 @@ def verdicts_on(cluster: str, part: ClusterRoute, condition: Condition) -> str:
     """Name the verdicts that cover a service's endpoints in a cluster; empty if there are none."""
     if condition.unreachable:
         return f"{cluster} {WORDING[Reason.UNREACHABLE].state}"
-    found = []
+    phrases = []
     if condition.stale:
-        found.append(f"{cluster} {WORDING[Reason.STALE].state}")
+        phrases.append(f"{cluster} {WORDING[Reason.STALE].state}")
     if condition.service_unreachable:
-        found.append(f"{cluster} {WORDING[Reason.SERVICE_UNREACHABLE].state}")
+        phrases.append(f"{cluster} {WORDING[Reason.SERVICE_UNREACHABLE].state}")
     if condition.lossy:
-        found.append(f"{cluster} {WORDING[Reason.PACKET_LOSS].state}")
+        phrases.append(f"{cluster} {WORDING[Reason.PACKET_LOSS].state}")
     if part.unreachable_zones:
-        found.append(unreachable_zones(cluster, part.unreachable_zones))
+        phrases.append(unreachable_zones(cluster, part.unreachable_zones))
     if part.unreachable_nodes:
-        found.append(unreachable_nodes(cluster, part.unreachable_nodes))
+        phrases.append(unreachable_nodes(cluster, part.unreachable_nodes))
     if addresses := part.unreachable_addresses:
-        found.append(f"probes fail at {listed(addresses, _MOST_NAMES)} in {cluster}")
-    return "; ".join(found)
+        phrases.append(f"probes fail at {listed(addresses, _MOST_NAMES)} in {cluster}")
+    return "; ".join(phrases)
 
 
 def why_added(cluster: str, route: Route, inputs: Inputs) -> str | None:

@@ -95,7 +95,7 @@ class Heartbeats:
     @property
     def unheard(self) -> frozenset[str]:
         """The clusters known from before startup that have sent no heartbeat since."""
-        return frozenset(name for name, one in self._records.items() if one.heard_at is None)
+        return frozenset(name for name, record in self._records.items() if record.heard_at is None)
 
     def clusters(self) -> list[str]:
         return sorted(self._records)

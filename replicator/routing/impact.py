@@ -38,7 +38,7 @@ class Effect(StrEnum):
 
 def without(inputs: Inputs, cluster: str) -> Inputs:
     """Return a service's routing inputs as they would be if a cluster were lost."""
-    endpoints = {name: found for name, found in inputs.endpoints.items() if name != cluster}
+    endpoints = {name: offered for name, offered in inputs.endpoints.items() if name != cluster}
     return replace(inputs, endpoints=endpoints)
 
 
@@ -72,7 +72,7 @@ def effect_of(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effe
     if cluster in after.active:
         last_resort = after.clusters[cluster].reason in _SET_ASIDE
         return Effect.STRANDED if last_resort else Effect.IMMOVABLE
-    working = {n for n in after.active if after.clusters[n].reason not in _FAILING}
+    working = {name for name in after.active if after.clusters[name].reason not in _FAILING}
     if is_needed(cluster, working, providers_of(inputs, demands_of(inputs, groups_of(inputs))[0])):
         return Effect.LOST
     return Effect.BELOW_MIN_READY if after.summary.below_min_ready else Effect.MOVED
@@ -87,5 +87,5 @@ def effect_of_weight(cluster: str, inputs: Inputs, before: Route, after: Route) 
         return None if cluster == inputs.local else Effect.STRANDED
     if cluster not in after.active or inputs.true_weights:
         return Effect.MOVED
-    ready = {one.clusters[cluster].endpoints.ready for one in (before, after)}
+    ready = {route.clusters[cluster].endpoints.ready for route in (before, after)}
     return Effect.ROUNDED if len(ready) == 1 else Effect.MOVED

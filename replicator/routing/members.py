@@ -47,9 +47,9 @@ def member_names(endpoints: Iterable[Endpoint]) -> set[str]:
     """
     pods: dict[tuple[str, str, bool], str] = {}
     shared = set()
-    for one in filter(has_name, filter(_HOSTNAME, endpoints)):
-        name, pod = str(one.hostname), one.pod or one.address
-        if pods.setdefault((name, one.family, one.terminating), pod) != pod:
+    for endpoint in filter(has_name, filter(_HOSTNAME, endpoints)):
+        name, pod = str(endpoint.hostname), endpoint.pod or endpoint.address
+        if pods.setdefault((name, endpoint.family, endpoint.terminating), pod) != pod:
             shared.add(name)
     return {name for name, _, _ in pods} - shared
 
@@ -92,19 +92,19 @@ def with_unmatched_members(
     Those pods come from ``published``. They are listed without ports, so that their DNS names
     resolve.
     """
-    addresses = {one.address for one in matched}
-    unmatched = [one for one in published if one.address not in addresses]
+    addresses = {endpoint.address for endpoint in matched}
+    unmatched = [endpoint for endpoint in published if endpoint.address not in addresses]
     names = member_names(published) if unmatched else ()
-    missing = {one.address: one for one in unmatched if one.hostname in names}
+    missing = {endpoint.address: endpoint for endpoint in unmatched if endpoint.hostname in names}
     if not missing:
         return matched
-    return [*matched, *(replace(one, ports=None) for one in missing.values())]
+    return [*matched, *(replace(endpoint, ports=None) for endpoint in missing.values())]
 
 
 def are_all_members(endpoints: Endpoints) -> bool:
     """Whether every ready endpoint is a member, so that a failover must leave them all ready."""
     names = member_names(endpoints)
-    return all(one.hostname in names for one in endpoints if one.ready)
+    return all(endpoint.hostname in names for endpoint in endpoints if endpoint.ready)
 
 
 def without_removed_members(inputs: Inputs) -> Inputs:
@@ -117,7 +117,7 @@ def without_removed_members(inputs: Inputs) -> Inputs:
     if not removed:
         return inputs
     present = inputs.members & inputs.endpoints.keys()
-    staying = {n for n in present if _may_stay(inputs, n) and inputs.endpoints[n].ready}
+    staying = {name for name in present if _may_stay(inputs, name) and inputs.endpoints[name].ready}
     for name in removed:
         if conditions[name].drained and staying:
             conditions[name] = replace(conditions[name], drain_last=True)
@@ -154,9 +154,11 @@ def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: fl
         active=tuple(sorted(unmovable.union(route.summary.active))),
         standby=tuple(name for name in route.summary.standby if name not in unmovable),
         still_listed=route.summary.still_listed and inputs.local not in unmovable,
-        kept_lossy={n: why for n, why in route.summary.kept_lossy.items() if n not in unmovable},
+        kept_lossy={
+            name: why for name, why in route.summary.kept_lossy.items() if name not in unmovable
+        },
         members=tuple(sorted(unmovable)),
-        failing_members=tuple(n for n in kept if dead[n] or conditions[n].lossy),
+        failing_members=tuple(name for name in kept if dead[name] or conditions[name].lossy),
         dead_members=tuple((name, host) for name in kept for host in sorted(dead[name])),
         lost_members=tuple(sorted(lost - {inputs.local})) if kept.keys() - lost else (),
     )
@@ -174,7 +176,9 @@ def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
     heartbeats under the ``withdraw`` policy.
     """
     names = member_names(part.published)
-    count = len(names.intersection(one.hostname for one in part.published if one.ready))
+    count = len(
+        names.intersection(endpoint.hostname for endpoint in part.published if endpoint.ready)
+    )
     if not _may_stay(inputs, name):
         return replace(part, members=count)
 
@@ -196,13 +200,13 @@ def _dead_members(condition: Condition, part: ClusterRoute) -> set[str]:
     if not is_down and not part.partly_unreachable:
         return set()
     return member_names(part.published).intersection(
-        one.hostname
-        for one in part.published
-        if one.ready
+        endpoint.hostname
+        for endpoint in part.published
+        if endpoint.ready
         if is_down
-        or one.zone in part.unreachable_zones
-        or one.node in part.unreachable_nodes
-        or one.address in part.unreachable_addresses
+        or endpoint.zone in part.unreachable_zones
+        or endpoint.node in part.unreachable_nodes
+        or endpoint.address in part.unreachable_addresses
     )
 
 

@@ -109,15 +109,17 @@ class NameClaims:
         ``choose`` picks one of several clusters that have the same right to the name.
         """
         listings, claims = self._listings, self.clashes.pop(name, [])
-        eligible = [one for one in publishers if not listings[one].yields(name)]
+        eligible = [cluster for cluster in publishers if not listings[cluster].yields(name)]
         # A name may move to a local pod, or to a cluster that never shared it.
-        moves = any(listings[one].pinned for one in eligible) or set(claims).isdisjoint(eligible)
+        moves = any(listings[cluster].pinned for cluster in eligible) or set(claims).isdisjoint(
+            eligible
+        )
         holder = (
             claims[0] if claims and not (eligible and moves) else choose(eligible or publishers)
         )
         twins = set(claims) - {holder}
         # A pod that starts while another terminates is its successor, and no twin.
-        running = {one for one in eligible if listings[one].names[name]}
+        running = {cluster for cluster in eligible if listings[cluster].names[name]}
         for other in running - {holder} if holder in running else ():
             if other not in twins and self._confirms(holder, name, other):
                 twins.add(other)
@@ -149,7 +151,9 @@ class NameClaims:
         names = self._listings[cluster].names.keys()
         settled = claimed.union(self.settled.get(cluster, names))
         added = names - settled if names >= claimed else ()
-        return settled | {n for n in added if self._has_lasted(SCALED_SECONDS, cluster, "added", n)}
+        return settled | {
+            name for name in added if self._has_lasted(SCALED_SECONDS, cluster, "added", name)
+        }
 
     def _confirms(self, cluster: str, name: str, other: str) -> bool:
         """Whether ``cluster`` has confirmed its pod since the one in ``other`` appeared.

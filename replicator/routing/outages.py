@@ -50,41 +50,57 @@ class Outages:
         """
         inputs, survivors = self.inputs, condition.survivors
         alive = (
-            one
-            for one in inputs.endpoints[name]
-            if one.ready and one.address in survivors
-            if condition.unreachable or one.zone in condition.unreachable_zones
+            endpoint
+            for endpoint in inputs.endpoints[name]
+            if endpoint.ready and endpoint.address in survivors
+            if condition.unreachable or endpoint.zone in condition.unreachable_zones
         )
-        served = {family_of(inputs, one.family) for one in alive if _is_usable(inputs, one)}
+        served = {
+            family_of(inputs, endpoint.family) for endpoint in alive if _is_usable(inputs, endpoint)
+        }
 
-        def narrowed(one: Endpoint) -> Endpoint:
-            stays = one.address in survivors or family_of(inputs, one.family) not in served
-            return one if stays else turned_off(one)
+        def narrowed(endpoint: Endpoint) -> Endpoint:
+            stays = (
+                endpoint.address in survivors or family_of(inputs, endpoint.family) not in served
+            )
+            return endpoint if stays else turned_off(endpoint)
 
         endpoints = Endpoints(map(narrowed, inputs.endpoints[name]))
         self.inputs = replace(inputs, endpoints={**inputs.endpoints, name: endpoints})
 
     def _apply(self, name: str, condition: Condition) -> None:
         inputs = self.inputs
-        live = [one for one in inputs.endpoints.get(name, ()) if one.ready or one.serving]
-        if zones := condition.unreachable_zones.intersection(one.zone for one in live):
+        live = [
+            endpoint
+            for endpoint in inputs.endpoints.get(name, ())
+            if endpoint.ready or endpoint.serving
+        ]
+        if zones := condition.unreachable_zones.intersection(endpoint.zone for endpoint in live):
             self.zones[name] = tuple(sorted(zones))
-        if nodes := condition.unreachable_nodes.intersection(one.node for one in live):
+        if nodes := condition.unreachable_nodes.intersection(endpoint.node for endpoint in live):
             self.nodes[name] = tuple(sorted(nodes))
-        if addresses := condition.unreachable_addresses.intersection(one.address for one in live):
+        if addresses := condition.unreachable_addresses.intersection(
+            endpoint.address for endpoint in live
+        ):
             self.addresses[name] = tuple(sorted(addresses))
         if not zones and not nodes and not addresses:
             return
         whole = outage_of(inputs.key, condition)
-        outages = {one.address: self._outage(one, condition, whole) for one in live}
+        outages = {endpoint.address: self._outage(endpoint, condition, whole) for endpoint in live}
         best = self.remaining[name] = {}
-        usable = (one for one in live if _is_usable(inputs, one))
-        for one in sorted(usable, key=lambda one: _preference(one, outages[one.address])):
-            best.setdefault(family_of(inputs, one.family), outages[one.address])
+        usable = (endpoint for endpoint in live if _is_usable(inputs, endpoint))
+        for endpoint in sorted(
+            usable, key=lambda endpoint: _preference(endpoint, outages[endpoint.address])
+        ):
+            best.setdefault(family_of(inputs, endpoint.family), outages[endpoint.address])
 
-        def narrowed(one: Endpoint) -> Endpoint:
-            limit = best.get(family_of(inputs, one.family), whole).rank
-            return turned_off(one) if outages.get(one.address, whole).rank > limit else one
+        def narrowed(endpoint: Endpoint) -> Endpoint:
+            limit = best.get(family_of(inputs, endpoint.family), whole).rank
+            return (
+                turned_off(endpoint)
+                if outages.get(endpoint.address, whole).rank > limit
+                else endpoint
+            )
 
         endpoints = Endpoints(map(narrowed, inputs.endpoints[name]))
         self.inputs = replace(inputs, endpoints={**inputs.endpoints, name: endpoints})
@@ -98,7 +114,7 @@ class Outages:
         if endpoint.address in condition.unreachable_addresses:
             scope = VerdictScope(service=self.inputs.key, address=endpoint.address)
             address = Outage.of(scope, condition)
-        return max(whole, zone, node, address, key=lambda one: one.rank)
+        return max(whole, zone, node, address, key=lambda outage: outage.rank)
 
 
 def _preference(endpoint: Endpoint, outage: Outage) -> tuple[bool, bool, int]:

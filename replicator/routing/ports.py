@@ -49,7 +49,9 @@ def only_port(route: Route) -> set[str]:
         names &= served
     if len(names) > 1 and not route.ports.own and not home_ports(route):
         # Nothing here defines the ports, so those that only some clusters have do not count.
-        names.intersection_update(*(tcp_names(_published(route, one)) for one in route.clusters))
+        names.intersection_update(
+            *(tcp_names(_published(route, cluster)) for cluster in route.clusters)
+        )
     return names if len(names) == 1 else set()
 
 

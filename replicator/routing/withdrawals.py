@@ -46,10 +46,10 @@ class Withdrawal(NamedTuple):
     """Number of addresses currently written."""
 
 
-def described(one: Withdrawal) -> dict[str, object]:
+def described(withdrawal: Withdrawal) -> dict[str, object]:
     """Return a postponed removal of a remote cluster's endpoints as a JSON object."""
-    counts = {"removed": one.removed, "written": one.written}
-    return {"service": str(one.key), "cluster": one.cluster, **counts}
+    counts = {"removed": withdrawal.removed, "written": withdrawal.written}
+    return {"service": str(withdrawal.key), "cluster": withdrawal.cluster, **counts}
 
 
 class Withdrawals:
@@ -68,7 +68,7 @@ class Withdrawals:
     @property
     def held(self) -> list[Withdrawal]:
         """The endpoint removals that are being held back, sorted by service and cluster."""
-        return sorted(one for by in self._held.values() for one in by.values())
+        return sorted(withdrawal for by in self._held.values() for withdrawal in by.values())
 
     def review(self, now: float) -> list[ServiceKey]:
         """Return the services whose postponed endpoint removals can proceed at time ``now``.
@@ -95,7 +95,7 @@ class Withdrawals:
         ``stated`` has the endpoints that each cluster now reports, and ``written`` the objects that
         the agent has already written. Removals by the ``exempt`` clusters are never postponed.
         """
-        found, held = [], self._held.pop(key, {})
+        withheld, held = [], self._held.pop(key, {})
         for cluster, addresses in self._written(written).items():
             pair = key, cluster
             gone = addresses - {endpoint.address for endpoint in stated.get(cluster, ())}
@@ -104,16 +104,19 @@ class Withdrawals:
             elif cluster not in exempt and pair not in self._released:
                 withdrawal = Withdrawal(key, cluster, len(gone), len(addresses))
                 if cluster in held or self._is_mass(withdrawal):
-                    found.append(withdrawal)
-        for one in found:
+                    withheld.append(withdrawal)
+        for waiting in withheld:
             # A cluster not seen since startup has reported no removal, so there is none to list.
-            if one.cluster not in self._silence.unheard:
-                self._held.setdefault(key, {})[one.cluster] = one
-        return frozenset(one.cluster for one in found)
+            if waiting.cluster not in self._silence.unheard:
+                self._held.setdefault(key, {})[waiting.cluster] = waiting
+        return frozenset(waiting.cluster for waiting in withheld)
 
-    def _is_mass(self, one: Withdrawal) -> bool:
-        most = one.removed * _HALF > one.written and one.removed >= self._guard.least
-        return most or one.removed == one.written  # rule mass
+    def _is_mass(self, withdrawal: Withdrawal) -> bool:
+        most = (
+            withdrawal.removed * _HALF > withdrawal.written
+            and withdrawal.removed >= self._guard.least
+        )
+        return most or withdrawal.removed == withdrawal.written  # rule mass
 
     def is_unstable(self, cluster: str) -> bool:
         """Whether a cluster's mass endpoint removals must wait until its heartbeats are steady."""
@@ -122,13 +125,13 @@ class Withdrawals:
 
     def _written(self, written: Sequence[Manifest]) -> dict[str, set[str]]:
         """Return the addresses in our EndpointSlices, for clusters without steady heartbeats."""
-        found: dict[str, set[str]] = {}
+        addresses: dict[str, set[str]] = {}
         sources = list(map(source_cluster_of, written))
         unstable = {cluster for cluster in set(sources) if cluster and self.is_unstable(cluster)}
         for cluster, manifest in zip(sources, written, strict=True):
             if cluster in unstable and manifest.get("kind") == "EndpointSlice":
-                found.setdefault(cluster, set()).update(recorded_addresses(manifest))
-        return found
+                addresses.setdefault(cluster, set()).update(recorded_addresses(manifest))
+        return addresses
 
     def release(self, cluster: str | None, key: ServiceKey | None) -> list[Withdrawal]:
         """Let postponed endpoint removals proceed at an operator's request, and return them.
@@ -136,9 +139,9 @@ class Withdrawals:
         ``cluster`` and ``key`` select the removals by cluster and service; None matches all.
         """
         released = [
-            one
-            for one in self.held
-            if cluster in {None, one.cluster} and (key is None or key == one.key)
+            withdrawal
+            for withdrawal in self.held
+            if cluster in {None, withdrawal.cluster} and (key is None or key == withdrawal.key)
         ]
-        self._released.update((one.key, one.cluster) for one in released)
+        self._released.update((withdrawal.key, withdrawal.cluster) for withdrawal in released)
         return released

@@ -89,7 +89,9 @@ class CertificateReport:
             "expires_at": rfc3339(self.expires_at),
             "days_left": (self.expires_at - now).days,
             "good": self.good,
-            "findings": [one.to_json() | {"fatal": is_fatal(one)} for one in self.findings],
+            "findings": [
+                finding.to_json() | {"fatal": is_fatal(finding)} for finding in self.findings
+            ],
         }
 
 
@@ -150,9 +152,16 @@ def _bundle_report(
     path: Path, certificates: Sequence[x509.Certificate], now: datetime
 ) -> CertificateReport:
     # After a rotation, an expired CA is harmless if the bundle also contains its successor.
-    last = max(certificates, key=lambda one: (one.not_valid_before_utc <= now, _end_of(one)))
+    last = max(
+        certificates,
+        key=lambda certificate: (certificate.not_valid_before_utc <= now, _end_of(certificate)),
+    )
     non_cas = [certificate for certificate in certificates if not is_authority(certificate)]
-    findings = [finding for one in non_cas or [last] for finding in check_authority(one, now)]
+    findings = [
+        finding
+        for certificate in non_cas or [last]
+        for finding in check_authority(certificate, now)
+    ]
     subject, key = _subject(certificates[0]), fingerprint(certificates[0])
     return CertificateReport(
         str(path), "bundle", subject, None, _end_of(last), tuple(findings), key
@@ -218,7 +227,7 @@ def _path(
 
 def _incomplete(certificates: Iterable[x509.Certificate]) -> list[Problem]:
     """Report every missing extension; a strict verifier would report only the first."""
-    found: dict[str, Problem] = {}
+    problems: dict[str, Problem] = {}
     for certificate in certificates:
         authority, issued = is_authority(certificate), certificate.issuer != certificate.subject
         held = {type(extension.value) for extension in certificate.extensions}
@@ -226,8 +235,8 @@ def _incomplete(certificates: Iterable[x509.Certificate]) -> list[Problem]:
             if kind not in held and (issued if kind is x509.AuthorityKeyIdentifier else authority):
                 message = f"{_subject(certificate)} lacks the extension {name}"
                 cure = ROTATE_CA if authority else _ISSUE
-                found[message] = Problem("missing_extension", message, cure)
-    return list(found.values())
+                problems[message] = Problem("missing_extension", message, cure)
+    return list(problems.values())
 
 
 def check_authority(certificate: x509.Certificate, now: datetime) -> list[Problem]:
@@ -246,10 +255,10 @@ def check_authority(certificate: x509.Certificate, now: datetime) -> list[Proble
 def is_authority(certificate: x509.Certificate) -> bool:
     """Return whether the basic constraints mark the certificate as a CA."""
     try:
-        found = certificate.extensions.get_extension_for_class(x509.BasicConstraints)
+        constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints)
     except x509.ExtensionNotFound:
         return False
-    return found.value.ca
+    return constraints.value.ca
 
 
 def _subject(certificate: x509.Certificate) -> str:

@@ -95,7 +95,11 @@ class Credentials:
         if self.issuers:
             path[-1] = renewal_of(path[-1], self.roots, path[-1].not_valid_after_utc)
         # A peer with another trust bundle may need the rest of the chain.
-        rest = [one for one in self.chain if not any(is_same_holder(one, on) for on in path)]
+        rest = [
+            certificate
+            for certificate in self.chain
+            if not any(is_same_holder(certificate, on) for on in path)
+        ]
         return (*path, *rest)
 
     @property

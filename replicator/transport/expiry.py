@@ -36,7 +36,7 @@ def date_problems(credentials: Credentials, now: datetime) -> Iterator[Problem]:
     due = [authority for authority in authorities if is_renewal_due(authority, now)]
     yield from (_of_authority(authority, now) for authority in due)
     # A new leaf is of no use if its CA ends no later.
-    ends_first = all(leaf.not_valid_after_utc < one.not_valid_after_utc for one in due)
+    ends_first = all(leaf.not_valid_after_utc < authority.not_valid_after_utc for authority in due)
     if is_renewal_due(leaf, now) and ends_first:
         yield _of_leaf(leaf, credentials.identity.cluster, now)
 

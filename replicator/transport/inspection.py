@@ -32,41 +32,43 @@ _DATE = re.compile(rb"\r\nDate: ([ -~]{25} GMT)\r\n")
 
 async def inspect(url: str, own: Credentials, rejected: Rejection | None) -> Inspection:
     """Return as much as the server at ``url`` shows within a few seconds."""
-    found, writer, context = Inspection(rejected), None, inspecting_context(own)
+    inspection, writer, context = Inspection(rejected), None, inspecting_context(own)
     try:
         async with asyncio.timeout(_SECONDS):
             if (connection := await connect(url, LINK_SEGMENT, _SECONDS / 2)) is None:
-                return found
+                return inspection
             reader, writer = await asyncio.open_connection(
                 sock=connection, ssl=context, server_hostname=server_name(url)
             )
-            _read_handshake(found, writer.get_extra_info("ssl_object"), own)
-            if not found.foreign:
+            _read_handshake(inspection, writer.get_extra_info("ssl_object"), own)
+            if not inspection.foreign:
                 writer.write(padding_request(0))
-                _read_response(found, await reader.readuntil(b"\r\n\r\n"))
+                _read_response(inspection, await reader.readuntil(b"\r\n\r\n"))
     except (OSError, EOFError, asyncio.LimitOverrunError) as error:
         clear_tracebacks(error)
         if writer is None:
-            found.foreign = speaks_other_protocol(error)
+            inspection.foreign = speaks_other_protocol(error)
         elif not isinstance(error, TimeoutError):
-            found.rejected_by_peer = rejection_by_peer(error) or Rejection.UNEXPLAINED
+            inspection.rejected_by_peer = rejection_by_peer(error) or Rejection.UNEXPLAINED
     finally:
         if writer is not None:
             writer.transport.abort()
-    return found
+    return inspection
 
 
-def _read_handshake(found: Inspection, session: ssl.SSLObject | None, own: Credentials) -> None:
+def _read_handshake(
+    inspection: Inspection, session: ssl.SSLObject | None, own: Credentials
+) -> None:
     if session is None:
         return
     with suppress(ProtocolError), refusing("the certificate cannot be read", "untrusted_peer"):
         certificate = read_certificate(session.getpeercert(binary_form=True) or b"")
         subject = certificate.subject.rfc4514_string()[:_NAME_LIMIT]
-        found.subject = "".join(filter(str.isprintable, subject))
-        found.valid = Period.of([certificate])
-        found.identity = identity_of(certificate)
-        found.same_issuer = _issuer_key(certificate) == _issuer_key(own.chain[0])
-    found.foreign = found.identity is None or session.version() == "TLSv1.2"
+        inspection.subject = "".join(filter(str.isprintable, subject))
+        inspection.valid = Period.of([certificate])
+        inspection.identity = identity_of(certificate)
+        inspection.same_issuer = _issuer_key(certificate) == _issuer_key(own.chain[0])
+    inspection.foreign = inspection.identity is None or session.version() == "TLSv1.2"
 
 
 def _issuer_key(certificate: x509.Certificate) -> bytes | None:
@@ -74,8 +76,8 @@ def _issuer_key(certificate: x509.Certificate) -> bytes | None:
     return extension.value.key_identifier
 
 
-def _read_response(found: Inspection, head: bytes) -> None:
-    found.foreign = b"\r\nServer: replicator\r\n" not in head
-    if not found.foreign and (date := _DATE.search(head)):
+def _read_response(inspection: Inspection, head: bytes) -> None:
+    inspection.foreign = b"\r\nServer: replicator\r\n" not in head
+    if not inspection.foreign and (date := _DATE.search(head)):
         with suppress(ValueError, TypeError, OverflowError):
-            found.time = parsedate_to_datetime(date[1].decode())
+            inspection.time = parsedate_to_datetime(date[1].decode())

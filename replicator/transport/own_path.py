@@ -37,8 +37,15 @@ def renewal_of(
     authority: x509.Certificate, bundle: Sequence[x509.Certificate], now: datetime
 ) -> x509.Certificate:
     """Return the longest-lasting copy of a CA in its bundle that has begun by ``now``."""
-    copies = (one for one in latest_first(bundle) if is_same_holder(one, authority))
-    return next((one for one in copies if one.not_valid_before_utc <= now), authority)
+    copies = (
+        certificate
+        for certificate in latest_first(bundle)
+        if is_same_holder(certificate, authority)
+    )
+    return next(
+        (certificate for certificate in copies if certificate.not_valid_before_utc <= now),
+        authority,
+    )
 
 
 def is_same_holder(first: x509.Certificate, second: x509.Certificate) -> bool:
@@ -51,7 +58,9 @@ def _signed_path(
 ) -> list[x509.Certificate]:
     """Follow the signatures from the leaf to a root. The path is empty if they lead to none."""
     path, candidates = [chain[0]], [*latest_first(roots), *chain[1:]]
-    while issuer := next((one for one in candidates if _has_issued(one, path[-1])), None):
+    while issuer := next(
+        (candidate for candidate in candidates if _has_issued(candidate, path[-1])), None
+    ):
         path.append(issuer)
         if issuer in roots:
             return path

@@ -58,7 +58,7 @@ def parse_certificates(data: bytes, name: str) -> list[x509.Certificate]:
     if not blocks:
         message = f"{name} contains no certificate"
         raise PkiError(message, cure="specify a PEM file with a BEGIN CERTIFICATE block")
-    found: list[x509.Certificate] = []
+    certificates: list[x509.Certificate] = []
     for number, block in enumerate(blocks, 1):
         try:
             der = base64.b64decode(b"".join(block.split()), validate=True)
@@ -74,9 +74,9 @@ def parse_certificates(data: bytes, name: str) -> list[x509.Certificate]:
             raise PkiError(
                 message, cure="issue a new certificate (see `replicator pki issue --help`)"
             ) from error
-        if certificate not in found:
-            found.append(certificate)
-    return found
+        if certificate not in certificates:
+            certificates.append(certificate)
+    return certificates
 
 
 def load_certificates(path: Path) -> list[x509.Certificate]:

@@ -293,9 +293,9 @@ class WebSocketLink:
 
     def _progress(self) -> int:
         """Return a value that changes whenever the peer accepts more data."""
-        found = traffic(self._socket)
-        if found is not None:
-            return found[0]
+        counters = traffic(self._socket)
+        if counters is not None:
+            return counters[0]
         return 0 if self._transport.is_closing() else -self._transport.get_write_buffer_size()
 
 

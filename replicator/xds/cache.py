@@ -170,7 +170,11 @@ class _ClusterIndex:
                     await asyncio.sleep(0)
                 self._update(key)
         if self._merged is None:
-            self._merged = {k: v for one in self._services.values() for k, v in one.items()}
+            self._merged = {
+                name: resource
+                for resources in self._services.values()
+                for name, resource in resources.items()
+            }
         return self._merged
 
     def _update(self, key: ServiceKey) -> None:

@@ -47,8 +47,10 @@ def parse_name(text: str) -> Name | None:
     if target is None:
         return None
     host = f"{target['host']}.{target['namespace']}" if target["namespace"] else target["host"]
-    found = (pattern.fullmatch(host.lower()) for pattern in (_ANY_DOMAIN, _USUAL))
-    keys = dict.fromkeys(ServiceKey(one["namespace"], one["service"]) for one in found if one)
+    matches = (pattern.fullmatch(host.lower()) for pattern in (_ANY_DOMAIN, _USUAL))
+    keys = dict.fromkeys(
+        ServiceKey(match["namespace"], match["service"]) for match in matches if match
+    )
     if not keys:
         return None
     key, *others = keys
@@ -83,9 +85,9 @@ def suggestions(route: Route) -> list[str]:
     host = f"{route.key.name}.{route.key.namespace}"
     declared = (*route.ports.own, *route.ports.imported)
     ports = (*declared, *sorted(home_ports(route) or served_ports(route), key=Port.sort_key))
-    found: dict[str, str] = {}
+    by_port: dict[str, str] = {}
     for port in ports:
         name = Name(f"{host}:{port.port}", route.key, str(port.port))
         if port.name in selected(name, route):
-            found.setdefault(port.name, f"{name.text} ({port.name})" if port.name else name.text)
-    return [*found.values()]
+            by_port.setdefault(port.name, f"{name.text} ({port.name})" if port.name else name.text)
+    return [*by_port.values()]

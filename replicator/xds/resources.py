@@ -46,8 +46,8 @@ def _endpoints(name: Name, route: Route) -> ClusterLoadAssignment:
     names = selected(name, route)
     targets = []
     for host in (*weighted_hosts(route), *fallback_hosts(route)):
-        ports = (one for one in host.endpoint.ports or () if one.protocol == "TCP")
-        targets += [(host, one.port) for one in ports if one.port and one.name in names][:1]
+        ports = (port for port in host.endpoint.ports or () if port.protocol == "TCP")
+        targets += [(host, port.port) for port in ports if port.port and port.name in names][:1]
     fields = assignment(name.text, targets)
     return ClusterLoadAssignment(cluster_name=name.text, endpoints=_wrapped(fields["endpoints"]))
 
@@ -67,7 +67,7 @@ def with_departures(before: bytes, after: bytes) -> bytes:
     gone = _hosts(old, lambda row: row.health_status == HEALTHY) - _hosts(new, lambda _: True)
     if not gone:
         return after
-    levels = (one.priority for one in new.endpoints)
+    levels = (locality.priority for locality in new.endpoints)
     new.endpoints.add(**_wrapped([departures(gone, levels)])[0])
     return bytes(new.SerializeToString(deterministic=True))
 
@@ -76,16 +76,20 @@ def with_departures(before: bytes, after: bytes) -> bytes:
 def changes_only_fallback(before: bytes, after: bytes) -> bool:
     """Whether two assignments have the same endpoints at priority 0."""
     old, new = (
-        [one for one in ClusterLoadAssignment.FromString(body).endpoints if not one.priority]
+        [
+            locality
+            for locality in ClusterLoadAssignment.FromString(body).endpoints
+            if not locality.priority
+        ]
         for body in (before, after)
     )
     return old == new
 
 
-def _hosts(found: ClusterLoadAssignment, wanted: Callable[[LbEndpoint], bool]) -> set[Target]:
-    rows = (row for locality in found.endpoints for row in locality.lb_endpoints if wanted(row))
+def _hosts(loads: ClusterLoadAssignment, wanted: Callable[[LbEndpoint], bool]) -> set[Target]:
+    rows = (row for locality in loads.endpoints for row in locality.lb_endpoints if wanted(row))
     sockets = (row.endpoint.address.socket_address for row in rows)
-    return {(one.address, one.port_value) for one in sockets}
+    return {(socket.address, socket.port_value) for socket in sockets}
 
 
 def _cluster(name: Name, route: Route) -> Cluster:
@@ -107,8 +111,8 @@ def _cluster(name: Name, route: Route) -> Cluster:
 def _protocols(names: set[str], route: Route) -> set[str]:
     """Return the application protocols of these ports, from the first source that has them."""
     for source in (route.ports.own, route.ports.imported, home_ports(route), served_ports(route)):
-        if ports := [one for one in source if one.name in names and one.protocol == "TCP"]:
-            return {(one.app_protocol or _protocol_by_name(one)).lower() for one in ports}
+        if ports := [port for port in source if port.name in names and port.protocol == "TCP"]:
+            return {(port.app_protocol or _protocol_by_name(port)).lower() for port in ports}
     return set()
 
 

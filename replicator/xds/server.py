@@ -130,6 +130,6 @@ class XdsServer:
         return [
             *(self._tls.problems if self._tls else ()),
             *(self._cache.problems() if self._cache else ()),
-            *(found for stream in self._streams for found in stream.problems()),
-            *(found for at, found in self._limits.values() if at > since),
+            *(problem for stream in self._streams for problem in stream.problems()),
+            *(problem for at, problem in self._limits.values() if at > since),
         ]

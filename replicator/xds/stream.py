@@ -82,7 +82,9 @@ class Stream:
                 if self._may_send:
                     await self._send()
                 if heard:
-                    waiting_since = min(one.sent_at for one in self._subscriptions.values())
+                    waiting_since = min(
+                        subscription.sent_at for subscription in self._subscriptions.values()
+                    )
         except TimeoutError:
             message = f"the client did not respond within {REPLY_SECONDS:g} s"
             raise LimitError(message, cure="check the client's load and network") from None
@@ -96,7 +98,9 @@ class Stream:
 
     def _is_new(self) -> bool:
         """Whether the client's requests show that it has nothing to lose."""
-        return not self._resumed and any(one.names for one in self._subscriptions.values())
+        return not self._resumed and any(
+            subscription.names for subscription in self._subscriptions.values()
+        )
 
     def _read(self) -> asyncio.Future[DiscoveryRequest]:
         reading: asyncio.Future[DiscoveryRequest] = asyncio.ensure_future(self._context.read())
@@ -156,7 +160,9 @@ class Stream:
             if url == CDS:
                 # Envoy does not use a changed Cluster until it has received its endpoints again.
                 changed = (
-                    name for name, one in resources.items() if one != self._clusters.get(name)
+                    name
+                    for name, resource in resources.items()
+                    if resource != self._clusters.get(name)
                 )
                 self._subscriptions[EDS].resend(changed)
                 self._clusters = resources

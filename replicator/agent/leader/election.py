@@ -177,7 +177,7 @@ class Leadership:
         if error := unreadable or self._errors.get(WriteLease):
             return [error.as_problem()]
         now = self._clock.monotonic()
-        seconds = max([self._write_seconds, *(now - one.began for one in self._writes)])
+        seconds = max([self._write_seconds, *(now - write.began for write in self._writes)])
         if seconds < _SLOW_SECONDS:
             return []
         message = f"a Lease write takes {seconds:.0f} s, so failover writes are probably late too"
@@ -194,7 +194,7 @@ class Leadership:
                     requests.add(asyncio.create_task(self._execute(step)))
                 self._announce()
                 await self._sleep_until(self.elector.wake_at)
-                for request in [one for one in requests if one.done()]:
+                for request in [pending for pending in requests if pending.done()]:
                     requests.remove(request)
                     request.result()
             self._announce()

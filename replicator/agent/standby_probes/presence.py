@@ -52,5 +52,7 @@ class StandbyPresence:
     def _has_other_nodes(self) -> bool:
         """Whether a local endpoint is on another node. RBAC may not let the agent list Nodes."""
         source = self.source
-        nodes = (one.node for key in source.services() for one in source.local(key).endpoints)
+        nodes = (
+            endpoint.node for key in source.services() for endpoint in source.local(key).endpoints
+        )
         return any(node and node != self.dial.node for node in nodes)

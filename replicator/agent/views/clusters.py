@@ -91,7 +91,7 @@ class ClusterViews:
 
     def _origins(self) -> list[OwnOrigin | RemoteOrigin]:
         known: list[OwnOrigin | RemoteOrigin] = [self.own, *self.remotes.values()]
-        return sorted(known, key=lambda one: one.origin)
+        return sorted(known, key=lambda origin: origin.origin)
 
     # ---- clusters ------------------------------------------------------------------------------
 
@@ -177,19 +177,19 @@ class ClusterViews:
         Endpoints are counted only for the returned page.
         """
         origins, words = self._origins(), search.lower().split()
-        known = set[ServiceKey]().union(*(one.index.all_services() for one in origins))
-        found = [key for key in known if not words or all(word in str(key) for word in words)]
-        found.sort(key=attrgetter("namespace", "name"))
-        page = found[first : None if most is None else first + most]
+        known = set[ServiceKey]().union(*(origin.index.all_services() for origin in origins))
+        matching = [key for key in known if not words or all(word in str(key) for word in words)]
+        matching.sort(key=attrgetter("namespace", "name"))
+        page = matching[first : None if most is None else first + most]
         items: list[ServiceRow] = [
             {
                 "namespace": key.namespace,
                 "service": key.name,
-                "clusters": [_offer(one, key) for one in origins if one.index.has(key)],
+                "clusters": [_offer(origin, key) for origin in origins if origin.index.has(key)],
             }
             for key in page
         ]
-        return {"items": items, "total": len(found)}
+        return {"items": items, "total": len(matching)}
 
     def endpoints(self, chosen: Selection) -> Iterator[EndpointItem]:
         """Yield the selected visible endpoints."""
@@ -239,39 +239,41 @@ class ClusterViews:
         visible = () if origin is None else origin.index.visible(route.key)
         stamps = {endpoint.identity: at for at, endpoint in visible}
         endpoints, default_port = route.clusters[cluster].endpoints, first_port(route)
-        for one, priority in zip(endpoints, priorities(route, cluster), strict=True):
-            item = item_of(route.key, one, Stamp(stamps.get(one.identity, 0), cluster))
+        for endpoint, priority in zip(endpoints, priorities(route, cluster), strict=True):
+            item = item_of(route.key, endpoint, Stamp(stamps.get(endpoint.identity, 0), cluster))
             yield item | {"cluster": cluster, "priority": priority, "default_port": default_port}
 
     def _visible(self, chosen: Selection) -> Iterator[tuple[ServiceKey, dict[Origin, list[_Row]]]]:
         """Yield the selected services in order, reading each one's endpoints lazily."""
-        origins = [one for one in self._origins() if chosen.cluster in {None, one.origin}]
-        for key in _selected(chosen, lambda: {k for one in origins for k in one.index.services()}):
-            found = {one.origin: one.index.visible(key) for one in origins}
+        origins = [origin for origin in self._origins() if chosen.cluster in {None, origin.origin}]
+        for key in _selected(
+            chosen, lambda: {service for origin in origins for service in origin.index.services()}
+        ):
+            visible_by_origin = {origin.origin: origin.index.visible(key) for origin in origins}
             yield (
                 key,
                 {
                     origin: [(endpoint, Stamp(at, origin)) for at, endpoint in rows]
-                    for origin, rows in found.items()
+                    for origin, rows in visible_by_origin.items()
                     if rows
                 },
             )
 
     def changes(self, cluster: str, after: int) -> StatedChanges:
         """Return a cluster's locally committed changes after timestamp ``after``."""
-        one = self.own if cluster == self.own.origin else self.remotes.get(cluster)
-        if one is None:
+        origin = self.own if cluster == self.own.origin else self.remotes.get(cluster)
+        if origin is None:
             raise NotFoundError(f"unknown cluster {cluster[:80]!r}", cure=_SEE)
-        chunk = one.elements.since(after, _CHANGES_BYTES)
+        chunk = origin.elements.since(after, _CHANGES_BYTES)
         rows = [_change(cluster, element, stamp, op) for element, stamp, op, _ in chunk.entries]
         items = [row for row in rows if row is not None]
-        collected = after < _removals_known_after(one.elements)
+        collected = after < _removals_known_after(origin.elements)
         return {
             "items": items,
             "to": str(chunk.to),
             "complete": chunk.complete and not collected,
             "collected": collected,
-            "head": None if one.head is None else _head(one.head),
+            "head": None if origin.head is None else _head(origin.head),
             "raw": [encode_raw(entry) for entry in chunk.entries],
         }
 
@@ -280,9 +282,9 @@ class ClusterViews:
     async def snapshot(self) -> SnapshotDocument:
         """Return all committed state as a document that can be verified offline."""
         origins = [
-            OriginSnapshot(one.head, one.record, tuple(one.elements.entries()))
-            for one in self._origins()
-            if one.head is not None and one.record is not None
+            OriginSnapshot(origin.head, origin.record, tuple(origin.elements.entries()))
+            for origin in self._origins()
+            if origin.head is not None and origin.record is not None
         ]
         steps = building(
             clusterset=self.config.clusterset,
@@ -308,7 +310,7 @@ def _selected(chosen: Selection, services: Callable[[], Iterable[ServiceKey]]) -
 
 def _sorted_items(key: ServiceKey, rows: Iterable[_Row]) -> list[EndpointItem]:
     """Return a service's endpoint items, sorted by address and tag."""
-    items = [item_of(key, one, stamp) | {"cluster": stamp.cluster} for one, stamp in rows]
+    items = [item_of(key, endpoint, stamp) | {"cluster": stamp.cluster} for endpoint, stamp in rows]
     return sorted(items, key=_ITEM_ORDER)
 
 
@@ -347,11 +349,11 @@ def _head(head: Head) -> HeadRow:
     }
 
 
-def _offer(one: OwnOrigin | RemoteOrigin, key: ServiceKey) -> Offer:
-    endpoints, ready = one.index.count(key)
+def _offer(origin: OwnOrigin | RemoteOrigin, key: ServiceKey) -> Offer:
+    endpoints, ready = origin.index.count(key)
     return {
-        "cluster": one.origin,
-        "exported": one.index.export(key) is not None,
+        "cluster": origin.origin,
+        "exported": origin.index.export(key) is not None,
         "endpoints": endpoints,
         "ready": ready,
     }

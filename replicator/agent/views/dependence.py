@@ -16,15 +16,15 @@ from replicator.routing.model import Cause, DataPath, Reachability, VerdictScope
 def without_alternative(router: Router) -> dict[str, set[ServiceKey]]:
     """Return, by cluster, the services that use it and could use no other that works."""
     paths = router.paths
-    poor = {name for name, one in paths.items() if one.cause is Cause.NO_ANSWER}
-    lossy = {name: one.loss for name, one in paths.items() if one.loss.percent}
+    poor = {name for name, path in paths.items() if path.cause is Cause.NO_ANSWER}
+    lossy = {name: path.loss for name, path in paths.items() if path.loss.percent}
     failing = {
         (name, scope.service)
         for name, path in paths.items()
         for scope in path.verdicts
         if scope.service and not scope.address
     }
-    found = defaultdict[str, set[ServiceKey]](set)
+    services_by_cluster = defaultdict[str, set[ServiceKey]](set)
     for key, summaries in router.summaries.items():
         for summary in summaries.values():
             working = [
@@ -37,8 +37,8 @@ def without_alternative(router: Router) -> dict[str, set[ServiceKey]]:
             for name in summary.active:
                 movable = name not in summary.members
                 if movable and is_needed(name, set(working), summary.providers):
-                    found[name].add(key)
-    return found
+                    services_by_cluster[name].add(key)
+    return services_by_cluster
 
 
 def overloaded(router: Router, lossy: str) -> set[ServiceKey]:
@@ -66,19 +66,23 @@ def unprobed_on_suspect(
     path = router.paths.get(cluster)
     if path is None or path.state is Reachability.UNREACHABLE:
         return None
-    failing = {scope for scope, one in path.verdicts.items() if one.unreachable}
+    failing = {scope for scope, verdict in path.verdicts.items() if verdict.unreachable}
     if not failing:
         return None
     unprobed, failed = list[ServiceKey](), False
     source = ReportingSource(router)
     for key in source.services_of(cluster):
         whole = VerdictScope(service=key)
-        targets = [e for e in source.probeable(cluster, key) if e.ready and probed_numbers(e.ports)]
+        targets = [
+            endpoint
+            for endpoint in source.probeable(cluster, key)
+            if endpoint.ready and probed_numbers(endpoint.ports)
+        ]
         if not targets or (whole in path.verdicts and whole not in failing):
             unprobed.append(key)
-        elif all(_is_covered(key, one, failing) for one in targets):
+        elif all(_is_covered(key, target, failing) for target in targets):
             failed = True
-        elif all(_fails_on_each_probed_port(key, one, failing) for one in targets):
+        elif all(_fails_on_each_probed_port(key, target, failing) for target in targets):
             failed = True
             unprobed.append(key)  # Its other ports keep it there.
         else:

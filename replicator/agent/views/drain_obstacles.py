@@ -24,7 +24,9 @@ def obstacle(
                 return remark.message.rstrip(".")
     if names := _unmanaged(imports, view, output, cluster):
         return f"EndpointSlices that Replicator does not manage list its pods: {', '.join(names)}"
-    if not any(one.cluster == cluster and one.has_ready for one in view.slices_of(output)):
+    if not any(
+        written.cluster == cluster and written.has_ready for written in view.slices_of(output)
+    ):
         return None
     why = None if imports.writer is None else imports.writer.blocked(view.key)
     return why and f"the EndpointSlices cannot be written: {why}"
@@ -49,5 +51,5 @@ def _unmanaged(
     if not slices:
         return []
     endpoints = view.local.endpoints if cluster == view.cluster else view.remote.get(cluster, ())
-    addresses = {one.address for one in endpoints}
+    addresses = {endpoint.address for endpoint in endpoints}
     return sorted(name for name, ready in slices.items() if not ready.isdisjoint(addresses))

@@ -115,7 +115,9 @@ class DrainViews:
         elif inventory.settings.mcs and view.local.joined and what.cluster == view.cluster:
             outputs[Output.GLOBAL] = None  # even if another controller manages its endpoints
         if imports.writer is not None and key in imports.writer.waiting:
-            outputs = {one: None for one in outputs if one not in view.outputs}  # no namespace
+            outputs = {
+                output: None for output in outputs if output not in view.outputs
+            }  # no namespace
         for output in outputs:
             if (row := self._row(what, view, output, doubts)) is not None:
                 yield row

@@ -105,16 +105,16 @@ class Explanations:
     def explain(self, key: ServiceKey, address: str | None) -> Explanation:
         """Explain a service, or one of its addresses. Its internal errors are the first warning."""
         defects = self.local.imports.defects
-        found = defects.attempt("explaining", key, partial(self._explain, key, address))
-        found = found or self._unexplained(key, address)
-        found["warnings"][:0] = (f"{problem}." for problem in defects.problems(key))
+        explanation = defects.attempt("explaining", key, partial(self._explain, key, address))
+        explanation = explanation or self._unexplained(key, address)
+        explanation["warnings"][:0] = (f"{problem}." for problem in defects.problems(key))
         for cluster, keys in sorted(self.local.imports.inventory.others.unreadable.items()):
             if key in keys:
-                found["warnings"].append(
+                explanation["warnings"].append(
                     f"An internal error keeps {cluster} from publishing {key}, so its last written "
                     f"endpoints stay in use. Run `replicator doctor` for the error."
                 )
-        return found
+        return explanation
 
     def timelines(self, key: ServiceKey) -> tuple[RouteTimeline, RouteTimeline]:
         """Return a service's past routes, and the past verdicts on its endpoints."""
@@ -137,26 +137,28 @@ class Explanations:
         }
 
     def _explain(self, key: ServiceKey, address: str | None) -> Explanation:
-        places, found, notes = self._places(key), [], list(self._notes(key))
+        places, endpoints, notes = self._places(key), [], list(self._notes(key))
         if self.local.imports.companions is not None:
             notes += self.local.imports.companions.notes(key)
         routes = ServiceRoutes(self.routing, key)
-        for one in self._origins():
-            elements = sorted(islice(of_service(one, key, address), _MAX_ENDPOINTS))
-            found += [self._endpoint(one, routes, element, places) for element in elements]
-            if address is None and (size := one.index.stated(key)) > _MAX_ENDPOINTS:
-                shown = f"showing {_MAX_ENDPOINTS} of the {size} endpoints of {one.origin}"
+        for origin in self._origins():
+            elements = sorted(islice(of_service(origin, key, address), _MAX_ENDPOINTS))
+            endpoints += [self._endpoint(origin, routes, element, places) for element in elements]
+            if address is None and (size := origin.index.stated(key)) > _MAX_ENDPOINTS:
+                shown = f"showing {_MAX_ENDPOINTS} of the {size} endpoints of {origin.origin}"
                 notes.append(f"{shown}; name an address to see another")
         last_known = self._last_known(places, address)
         for cluster, addresses in last_known.items():
             notes.append(
                 f"last known addresses of {cluster}: {_abbreviate(addresses, _MAX_ADDRESSES)}"
             )
-        if not found and not last_known:
+        if not endpoints and not last_known:
             removed = {} if address is None else self.feed.removed()
             notes = [*self._missing(key, address, removed), *notes]
         reader, warnings = self.facts(), list(routes.warnings())
-        warnings += (f"{one}." for one in manifest_problems(self.config, self.local.source, key))
+        warnings += (
+            f"{problem}." for problem in manifest_problems(self.config, self.local.source, key)
+        )
         cause = trace_of(reader, key)
         if not cause and (obstacle := failover_obstacle(reader, key)):
             warnings.insert(0, f"Local {obstacle.prediction()}; {obstacle.cure}.")
@@ -171,22 +173,24 @@ class Explanations:
             "service_exists": self.local.source.local(key).standing
             is not ExportValidity.NO_SERVICE,
             "address": address,
-            "endpoints": found,
-            "told": [*_summarize(found, shadowed=self._is_shadowed(key))],
+            "endpoints": endpoints,
+            "told": [*_summarize(endpoints, shadowed=self._is_shadowed(key))],
             "notes": notes,
             "routes": routes.documents(),
             "warnings": warnings,
-            "last_known": {cluster: some[:_MAX_ENDPOINTS] for cluster, some in last_known.items()},
+            "last_known": {
+                cluster: addresses[:_MAX_ENDPOINTS] for cluster, addresses in last_known.items()
+            },
         }
 
     def _last_known(self, places: _Places, address: str | None) -> dict[str, list[str]]:
         """Return the written addresses of clusters for which the replica has no state."""
         known = {self.config.cluster, *self.local.imports.inventory.others.heard_at()}
-        found: dict[str, list[str]] = {}
+        addresses_by_cluster: dict[str, list[str]] = {}
         for cluster, written in places:
             if cluster not in known and address in {None, written}:
-                found.setdefault(cluster, []).append(written)
-        return found
+                addresses_by_cluster.setdefault(cluster, []).append(written)
+        return addresses_by_cluster
 
     async def probe(self, key: ServiceKey, address: str | None) -> ProbeReport:
         """Connect once to a sample of a service's imported endpoints, without affecting routes."""
@@ -210,30 +214,34 @@ class Explanations:
         removed = cache(self.feed.removed)
         differences = () if shadow is None else shadow.differences()
         for key, rows in groupby(differences, key=attrgetter("key")):
-            found = list(rows)
-            absent = {one.way.address for one in found if one.side != OURS and not one.elsewhere}
+            batch = list(rows)
+            absent = {
+                difference.way.address
+                for difference in batch
+                if difference.side != OURS and not difference.elsewhere
+            }
             absences = self._absences(key, absent, removed()) if absent else {}
-            yield from [_difference(one, absences) for one in found]
+            yield from [_difference(difference, absences) for difference in batch]
 
     def _absences(
         self, key: ServiceKey, addresses: Collection[str], removed: Removed
     ) -> dict[str, str]:
         """Say why each address is not written as ready, or would not be in shadow mode."""
         routes = ServiceRoutes(self.routing, key)
-        places, found = self._places(key), dict[str, str]()
-        for one in self._origins():
-            for element in of_service(one, key, None):
+        places, reasons = self._places(key), dict[str, str]()
+        for origin in self._origins():
+            for element in of_service(origin, key, None):
                 address = address_of(element)
-                if address in addresses and address not in found:
-                    endpoint, _ = self._published(one, element)
-                    why = self._why(one, routes, element, endpoint, places)
+                if address in addresses and address not in reasons:
+                    endpoint, _ = self._published(origin, element)
+                    why = self._why(origin, routes, element, endpoint, places)
                     if why is None and not endpoint.ready:
-                        why = f"{one.origin} reports it as not ready"
-                    found |= {} if why is None else {address: why}
+                        why = f"{origin.origin} reports it as not ready"
+                    reasons |= {} if why is None else {address: why}
         for address in addresses:
-            if address not in found:
-                found[address] = next(self._missing(key, address, removed))
-        return found
+            if address not in reasons:
+                reasons[address] = next(self._missing(key, address, removed))
+        return reasons
 
     def _origins(self) -> list[_Origin]:
         """Return all origins, the local one first."""
@@ -244,26 +252,28 @@ class Explanations:
 
     def _endpoint(
         self,
-        one: _Origin,
+        origin: _Origin,
         routes: ServiceRoutes,
         element: bytes,
         places: _Places,
     ) -> ExplainedEndpoint:
         key = routes.key
-        endpoint, stamp = self._published(one, element)
-        written = places.get((one.origin, endpoint.address), [])
-        why = self._why(one, routes, element, endpoint, places)
+        endpoint, stamp = self._published(origin, element)
+        written = places.get((origin.origin, endpoint.address), [])
+        why = self._why(origin, routes, element, endpoint, places)
         is_ready = any(place.ready for place in written)
-        still_ready = self._still_ready(one.origin, endpoint.address, routes) if is_ready else None
-        committed, delivery = self._delivery(one, stamp, routes.silence(one.origin))
-        version = Version(one.elements.version.epoch, stamp)
-        regions = self._committed_in(one.origin, version)
-        head, record = one.head, one.record
+        still_ready = (
+            self._still_ready(origin.origin, endpoint.address, routes) if is_ready else None
+        )
+        committed, delivery = self._delivery(origin, stamp, routes.silence(origin.origin))
+        version = Version(origin.elements.version.epoch, stamp)
+        regions = self._committed_in(origin.origin, version)
+        head, record = origin.head, origin.record
         return {
-            "item": item_of(key, endpoint, Stamp(stamp, one.origin)),
-            "cluster": one.origin,
+            "item": item_of(key, endpoint, Stamp(stamp, origin.origin)),
+            "cluster": origin.origin,
             "epoch": str(version.epoch),
-            "head": None if head is None else str(Stamp(head.stamp, one.origin)),
+            "head": None if head is None else str(Stamp(head.stamp, origin.origin)),
             "signed_by": None if record is None else signing_key(record),
             "committed_at": committed,
             "committed_in": regions,
@@ -273,9 +283,12 @@ class Explanations:
             ],
             "why": why or still_ready,
             "told": [
-                f"{endpoint.address} belongs to {one.origin}; last reported: {_state(endpoint)}.",
-                f"It was published {self._at(stamp)}{_signature(one)}.",
-                f"Its stamp is {Stamp(stamp, one.origin)}.",
+                (
+                    f"{endpoint.address} belongs to {origin.origin}; "
+                    f"last reported: {_state(endpoint)}."
+                ),
+                f"It was published {self._at(stamp)}{_signature(origin)}.",
+                f"Its stamp is {Stamp(stamp, origin.origin)}.",
                 delivery,
                 *_commit_status(regions),
                 *self._write_status(written, endpoint, why, shadowed=self._is_shadowed(key)),
@@ -284,9 +297,9 @@ class Explanations:
         }
 
     @staticmethod
-    def _published(one: _Origin, element: bytes) -> tuple[Endpoint, int]:
+    def _published(origin: _Origin, element: bytes) -> tuple[Endpoint, int]:
         """Return an element's endpoint and timestamp."""
-        entry = one.elements.get(element)
+        entry = origin.elements.get(element)
         assert entry is not None  # noqa: S101 - the set and its index change together
         return endpoint_of(element, entry[1]), entry[0]
 
@@ -294,20 +307,20 @@ class Explanations:
         seconds = max(0, self.clock.wall_ns() - stamp) * 1e-9
         return f"at {moment(stamp)}, {spoken(seconds)} ago"
 
-    def _delivery(self, one: _Origin, stamp: int, silence: str) -> tuple[str | None, str]:
+    def _delivery(self, origin: _Origin, stamp: int, silence: str) -> tuple[str | None, str]:
         """Return the local commit time and a sentence about the replication path."""
-        if isinstance(one, OwnOrigin):
+        if isinstance(origin, OwnOrigin):
             return None, "This agent read it from the local cluster."
-        session = self.replica.sessions.get(one.source or 0)
+        session = self.replica.sessions.get(origin.source or 0)
         if silence:
-            path = f"Cluster {one.origin} {silence}"
+            path = f"Cluster {origin.origin} {silence}"
         elif session is None:
-            path = f"No peer currently delivers updates from {one.origin}"
-        elif session.cluster == one.origin:
-            path = f"Updates from {one.origin} arrive directly"
+            path = f"No peer currently delivers updates from {origin.origin}"
+        elif session.cluster == origin.origin:
+            path = f"Updates from {origin.origin} arrive directly"
         else:
-            path = f"Updates from {one.origin} arrive through {session.cluster}"
-        commit = one.commits.of(stamp)
+            path = f"Updates from {origin.origin} arrive through {session.cluster}"
+        commit = origin.commits.of(stamp)
         if commit is None:
             return None, f"{path}; this endpoint is older than the agent's commit history."
         after = f", {1e3 * commit.delay.of(stamp):.0f} ms after the change" if commit.delay else ""
@@ -315,20 +328,20 @@ class Explanations:
 
     def _committed_in(self, origin: str, version: Version) -> dict[str, bool | None]:
         """Return whether each remote cluster has committed a version; None if not connected."""
-        found: dict[str, bool | None] = dict.fromkeys(self.replica.remotes)
+        has_committed: dict[str, bool | None] = dict.fromkeys(self.replica.remotes)
         for session in self.replica.sessions.values():
             advert = session.adverts.get(origin)
             if session.peer is not None and session.cluster != self.config.cluster:
-                found[session.cluster] = advert is not None and advert.version >= version
-        if origin in found:
-            found[origin] = True
-        return dict(sorted(found.items()))
+                has_committed[session.cluster] = advert is not None and advert.version >= version
+        if origin in has_committed:
+            has_committed[origin] = True
+        return dict(sorted(has_committed.items()))
 
     # ---- written objects -----------------------------------------------------------------------
 
     def _places(self, key: ServiceKey) -> _Places:
         """Index the written slices, or in shadow mode the planned ones, by cluster and address."""
-        found = _Places()
+        places = _Places()
         for manifest in self.local.imports.inventory.owned(key):
             origin, metadata = source_cluster_of(manifest), manifest["metadata"]
             if manifest["kind"] != "EndpointSlice" or origin is None:
@@ -339,8 +352,8 @@ class Explanations:
                 serving = unit.ready or unit.serving or unit.fallback
                 place = Written(name, version, unit.ready, serving, listed=not unit.omitted)
                 for address in unit.addresses:
-                    found.setdefault((origin, address), []).append(place)
-        return found
+                    places.setdefault((origin, address), []).append(place)
+        return places
 
     def _is_shadowed(self, key: ServiceKey) -> bool:
         shadow = self.local.imports.shadow
@@ -366,28 +379,30 @@ class Explanations:
 
     def _why(
         self,
-        one: _Origin,
+        origin: _Origin,
         routes: ServiceRoutes,
         element: bytes,
         endpoint: Endpoint,
         places: _Places,
     ) -> str | None:
         """Return the first reason why an endpoint is not written as published; None if it is."""
-        written = places.get((one.origin, endpoint.address))
+        written = places.get((origin.origin, endpoint.address))
         if not written:
-            return next(self._unwritten(one, routes, element))
+            return next(self._unwritten(origin, routes, element))
         if endpoint.ready and not all(place.ready for place in written):
-            reason = routes.turned_off(one.origin, endpoint)
-            return reason or self._pending(one.origin, routes.key)
+            reason = routes.turned_off(origin.origin, endpoint)
+            return reason or self._pending(origin.origin, routes.key)
         return None
 
-    def _unwritten(self, one: _Origin, routes: ServiceRoutes, element: bytes) -> Iterator[str]:
-        origin, key = one.origin, routes.key
+    def _unwritten(
+        self, origin_set: _Origin, routes: ServiceRoutes, element: bytes
+    ) -> Iterator[str]:
+        origin, key = origin_set.origin, routes.key
         if self.local.target is None:
             yield "this agent writes nothing (target.mode is none)"
         if origin == self.config.cluster:
             yield "local clients reach it through the Service itself"
-        hidden = one.index.hidden_by(element)
+        hidden = origin_set.index.hidden_by(element)
         if hidden is not None:
             yield f"it is excluded by {hidden}"
         if not self.config.target.namespaces.admits_service(key):
@@ -404,7 +419,7 @@ class Explanations:
             yield LACKS_FAMILY
         reasons = [] if routes.has_no_port(origin) else [_PENDING]
         reasons.append("the clients' Service has none of its ports")
-        if one.index.stated(key) > MOST_PORT_SETS:
+        if origin_set.index.stated(key) > MOST_PORT_SETS:
             reasons.append(f"{origin} exceeds {MOST_SHOWN} endpoints or {MOST_PORT_SETS} port sets")
         yield ", or ".join(reasons)
 
@@ -450,9 +465,9 @@ class Explanations:
                 )
         for manifest in () if target is None else target.owned(key):
             if manifest["kind"] == "ServiceExport":
-                for one in manifest.get("status", {}).get("conditions") or ():
-                    if one["type"] == "Conflict" and one["status"] == "True":
-                        yield f"the exports conflict: {one['message']}"
+                for condition in manifest.get("status", {}).get("conditions") or ():
+                    if condition["type"] == "Conflict" and condition["status"] == "True":
+                        yield f"the exports conflict: {condition['message']}"
         for origin, error in self.replica.receiving.kept_out().items():
             yield f"updates from {origin} are rejected: {error.message}"
 
@@ -461,7 +476,9 @@ class Explanations:
         subject = str(key) if address is None else f"{address} of {key}"
         for event in removed.get((key, str(address)), {}).values():
             yield self._removal(subject, event)
-        exporters = [one.origin for one in self._origins() if one.index.export(key) is not None]
+        exporters = [
+            origin.origin for origin in self._origins() if origin.index.export(key) is not None
+        ]
         if address is None and exporters:
             yield f"{subject} is exported by {', '.join(exporters)} but has no endpoints"
         else:
@@ -486,18 +503,18 @@ class Explanations:
         return f"{origin} removed {subject} {self._at(stamp)} (stamp {Stamp(stamp, origin)})"
 
 
-def of_service(one: _Origin, key: ServiceKey, address: str | None) -> Iterator[bytes]:
+def of_service(origin: _Origin, key: ServiceKey, address: str | None) -> Iterator[bytes]:
     """Return an origin's endpoint elements for a service, optionally for one address only."""
-    prefix = b"" if address is None else elements_at(one.origin, key, address)
-    return one.index.beginning(key, prefix)
+    prefix = b"" if address is None else elements_at(origin.origin, key, address)
+    return origin.index.beginning(key, prefix)
 
 
-def _summarize(found: list[ExplainedEndpoint], *, shadowed: bool) -> Iterator[str]:
+def _summarize(endpoints: list[ExplainedEndpoint], *, shadowed: bool) -> Iterator[str]:
     """Return one sentence per cluster and endpoint state, largest group first.
 
     Addresses are listed for every group except the cluster's healthiest.
     """
-    for cluster, rows in groupby(found, key=itemgetter("cluster")):
+    for cluster, rows in groupby(endpoints, key=itemgetter("cluster")):
         groups: dict[tuple[str, str, str | None], list[ExplainedEndpoint]] = {}
         for row in rows:
             item, written = row["item"], row["written"]
@@ -506,7 +523,7 @@ def _summarize(found: list[ExplainedEndpoint], *, shadowed: bool) -> Iterator[st
             written_as = "ready" if all(place["ready"] for place in written) else "not ready"
             groups.setdefault((state, written_as if written else "", row["why"]), []).append(row)
         best = min(groups, key=lambda group: (group[0] != "ready", group[1] != "ready"))
-        for group, same in sorted(groups.items(), key=lambda one: -len(one[1])):
+        for group, same in sorted(groups.items(), key=lambda group: -len(group[1])):
             state, written_as, why = group
             objects = sorted({place["object"] for row in same for place in row["written"]})
             is_written = "would be written here" if shadowed else "written here"
@@ -537,10 +554,10 @@ def _state(endpoint: Endpoint) -> str:
     return ", ".join([state, *place])
 
 
-def _signature(one: _Origin) -> str:
-    if one.record is None:
+def _signature(origin: _Origin) -> str:
+    if origin.record is None:
         return ""
-    return f", signed with key {signing_key(one.record)}"
+    return f", signed with key {signing_key(origin.record)}"
 
 
 def _commit_status(regions: dict[str, bool | None]) -> Iterator[str]:
@@ -554,11 +571,14 @@ def _commit_status(regions: dict[str, bool | None]) -> Iterator[str]:
             yield f"{words} {', '.join(names)}."
 
 
-def _difference(one: ShadowDifference, absences: Mapping[str, str]) -> Difference:
-    key, way = one.key, one.way
-    if one.elsewhere:
-        reason = f"{'existing' if one.side == OURS else 'planned'} slices list it {one.elsewhere}"
-    elif one.side == OURS:
+def _difference(difference: ShadowDifference, absences: Mapping[str, str]) -> Difference:
+    key, way = difference.key, difference.way
+    if difference.elsewhere:
+        reason = (
+            f"{'existing' if difference.side == OURS else 'planned'} slices "
+            f"list it {difference.elsewhere}"
+        )
+    elif difference.side == OURS:
         reason = "no existing slice lists it"
     else:
         reason = absences[way.address]
@@ -568,7 +588,7 @@ def _difference(one: ShadowDifference, absences: Mapping[str, str]) -> Differenc
         "name": way.name,
         "address": way.address,
         "port": way.port,
-        "side": one.side,
-        "seconds": round(one.seconds, 3),
+        "side": difference.side,
+        "seconds": round(difference.seconds, 3),
         "reason": reason,
     }

@@ -47,7 +47,9 @@ _TITLES = {
 LACKS_FAMILY = "the clients' Service does not have its address family"
 _INVALID = "fallback: the annotation is invalid"
 _FALLBACKS = {
-    **{one.invalid_reason: (one.name, _INVALID) for one in ROUTING_ANNOTATIONS},
+    **{
+        annotation.invalid_reason: (annotation.name, _INVALID) for annotation in ROUTING_ANNOTATIONS
+    },
     "AffinityNeedsBackend": (AFFINITY, "fallback: remote needs a backend"),
 }
 """By warning reason: the annotation that the policy does not follow, and why."""
@@ -68,7 +70,7 @@ class ServiceRoutes:
         for output in router.outputs(self.view) or (Output.DISCOVERY,):
             self.routes[output], inputs, warnings = router.preview(self.view, output)
             self._inputs[output] = inputs
-            self._reasons[output] = [one.reason for one in warnings]
+            self._reasons[output] = [warning.reason for warning in warnings]
             self._warnings += warnings
 
     def documents(self) -> list[ExplainedRoute]:
@@ -77,32 +79,32 @@ class ServiceRoutes:
         shadowed = () if writes else self.view.outputs
         return [
             {
-                **self._report.summary(self.key, one.summary),
+                **self._report.summary(self.key, route.summary),
                 "output": output.value,
                 "title": _TITLES[output] + (" (shadow, not applied)" if output in shadowed else ""),
                 "policy": self._policy(output),
-                "clusters": [self._cluster(output, *part) for part in one.clusters.items()],
+                "clusters": [self._cluster(output, *part) for part in route.clusters.items()],
             }
-            for output, one in self.routes.items()
-            if one.clusters or output in {Output.GLOBAL, Output.IMPORT}
+            for output, route in self.routes.items()
+            if route.clusters or output in {Output.GLOBAL, Output.IMPORT}
         ]
 
     def warnings(self) -> Iterator[str]:
         """Report silent clusters, failed probes and the service's Warning Events."""
-        for name in sorted({name for one in self.routes.values() for name in one.clusters}):
+        for name in sorted({name for route in self.routes.values() for name in route.clusters}):
             if silence := self.silence(name):
                 text = f"Cluster {name} {silence}."
-                if any(name in one.active for one in self.routes.values()):
+                if any(name in route.active for route in self.routes.values()):
                     text += " Clients are still sent there. If it is down, "
                     text += f"`replicator impact {name}` shows what a drain would move."
                 yield text
-            routes = ((self.key, one.summary) for one in self.routes.values())
+            routes = ((self.key, route.summary) for route in self.routes.values())
             if loss := self._report.packet_loss(name, routes):
                 yield f"{of_packet_loss(name, loss)}."
             for row in self._report.failing_services(name, self.key):
                 yield f"{of_services(name, row)}."
         yield from dict.fromkeys(self._family_warnings())
-        yield from dict.fromkeys(one.message for one in self._warnings)
+        yield from dict.fromkeys(warning.message for warning in self._warnings)
         if setting := self._hinted_by(Output.GLOBAL):
             yield (
                 f"With {setting}, Calico's eBPF mode sends nothing to other clusters while a "
@@ -112,7 +114,7 @@ class ServiceRoutes:
 
     def _family_warnings(self) -> Iterator[str]:
         used = {self.key} if self._report.planner.renderer.writes(self.key) else set()
-        for name in sorted({name for one in self.routes.values() for name in one.clusters}):
+        for name in sorted({name for route in self.routes.values() for name in route.clusters}):
             for row in self._report.unverified_families(name, used, self.key):
                 place = f"In {self.view.cluster}, " if row["state"] == FamilyState.UNCHECKED else ""
                 yield f"{place}{of_family(name, row)}."
@@ -127,7 +129,9 @@ class ServiceRoutes:
 
     def out_of_use(self) -> str:
         """Say which ready pods get no traffic because of their ports; empty if there are none."""
-        return next((one.message for one in self._warnings if one.reason == OUT_OF_USE), "")
+        return next(
+            (warning.message for warning in self._warnings if warning.reason == OUT_OF_USE), ""
+        )
 
     def has_no_port(self, cluster: str) -> bool:
         """Whether none of a cluster's endpoints has a port of any written output."""
@@ -166,8 +170,10 @@ class ServiceRoutes:
 
     def leaves_ready(self, cluster: str, address: str) -> bool:
         """Whether an address of an IP family that the clients' Service lacks is to stay ready."""
-        routed = (one for _, part in self._written(cluster) for one in part.endpoints)
-        return self.lacks_family(address) and any(e.ready and e.address == address for e in routed)
+        routed = (part_route for _, part in self._written(cluster) for part_route in part.endpoints)
+        return self.lacks_family(address) and any(
+            endpoint.ready and endpoint.address == address for endpoint in routed
+        )
 
     def lacks_family(self, address: str) -> bool:
         """Whether no written output has the family of an address."""
@@ -180,8 +186,8 @@ class ServiceRoutes:
 
     def last_resort(self, cluster: str) -> str | None:
         """Say why a cluster receives traffic despite a reason to exclude it, if it does."""
-        for one, part in self._written(cluster):
-            if part.state is State.ACTIVE and one.summary.causes.get(cluster) is part.reason:
+        for route, part in self._written(cluster):
+            if part.state is State.ACTIVE and route.summary.causes.get(cluster) is part.reason:
                 reason = self._reason(cluster, part.reason)
                 hint = "; drain --last overrides this" if part.reason in DECISION_KINDS else ""
                 return f"still ready although {reason}: no other ready endpoint is left{hint}"
@@ -189,7 +195,7 @@ class ServiceRoutes:
 
     def _written(self, cluster: str) -> list[tuple[Route, ClusterRoute]]:
         routes = (self.routes[output] for output in self.view.outputs)
-        return [(one, one.clusters[cluster]) for one in routes if cluster in one.clusters]
+        return [(route, route.clusters[cluster]) for route in routes if cluster in route.clusters]
 
     def _policy(self, output: Output) -> str:
         """Describe the policy in effect, marking values that replace those of the annotations."""
@@ -199,9 +205,9 @@ class ServiceRoutes:
         if output is Output.IMPORT and headless and "PolicyHasNoEffect" in reasons:
             marks[AFFINITY] = "a headless ServiceImport has no affinity"
         return ", ".join(
-            f"{one.short_name} {one.value_in(policy)}"
-            + (f" ({marks[one.name]})" if one.name in marks else "")
-            for one in ROUTING_ANNOTATIONS
+            f"{annotation.short_name} {annotation.value_in(policy)}"
+            + (f" ({marks[annotation.name]})" if annotation.name in marks else "")
+            for annotation in ROUTING_ANNOTATIONS
         )
 
     def _why(self, output: Output, name: str, part: ClusterRoute) -> str:
@@ -273,7 +279,9 @@ class ServiceRoutes:
         if not part.keeps_members:
             return "" if part.endpoints.ready else f"; DNS does not list its {members}"
         decisions = (self._report.decision(kind, cluster, self.key) for kind in (DRAIN, WEIGHT))
-        kinds = " and ".join(one.kind for one in decisions if one and one.has_effect)
+        kinds = " and ".join(
+            decision.kind for decision in decisions if decision and decision.has_effect
+        )
         return f"; DNS keeps its {members}" + (f" despite the {kinds}" if kinds else "")
 
     def _reason(self, cluster: str, reason: Reason) -> str:

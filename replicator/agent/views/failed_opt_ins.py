@@ -45,9 +45,9 @@ class FailedOptIns:
         yield from self.of(service)
         if _is_unexported(service):
             orphans = {
-                one.key: one
-                for one in self._services()
-                if one.standing is ExportValidity.NO_SERVICE
+                local.key: local
+                for local in self._services()
+                if local.standing is ExportValidity.NO_SERVICE
             }
             for orphan in similar(key, orphans)[:_COMPARED]:
                 yield from self.of(orphans[orphan]) if self._meant(orphan) == key else ()
@@ -66,7 +66,11 @@ class FailedOptIns:
 
     def _services(self) -> list[LocalService]:
         services = self._exporter.with_skipped()
-        return [one for one in services if any(item.reason in REASONS for item in one.skipped)]
+        return [
+            service
+            for service in services
+            if any(item.reason in REASONS for item in service.skipped)
+        ]
 
     def _meant(self, key: ServiceKey) -> ServiceKey | None:
         """Return the unexported Service that a ServiceExport without a Service resembles."""

@@ -186,11 +186,13 @@ class Gauges:
             metrics.skipped.labels(reason=reason).set(skipped.get(reason, 0))
         source = local.source.health()
         totals = [source.totals]
-        for one in source.resources:
-            metrics.watch_outdated_seconds.labels(resource=one.name).set(one.outdated_seconds or 0)
-            if one.last_event_age is not None:
-                metrics.watch_last_event_age_seconds.labels(resource=one.name).set(
-                    one.last_event_age
+        for resource in source.resources:
+            metrics.watch_outdated_seconds.labels(resource=resource.name).set(
+                resource.outdated_seconds or 0
+            )
+            if resource.last_event_age is not None:
+                metrics.watch_last_event_age_seconds.labels(resource=resource.name).set(
+                    resource.last_event_age
                 )
         if local.target is not None and local.target is not local.source:
             totals.append(local.target.health().totals)

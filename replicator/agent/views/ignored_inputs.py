@@ -59,10 +59,10 @@ class IgnoredInputs:
         logged: set[str] = set()
         while True:
             await clock.sleep(_INTERVAL_SECONDS)  # First, so that peers have time to connect.
-            current = {found.message: found for found in self.problems()}
-            for message, found in current.items():
+            current = {problem.message: problem for problem in self.problems()}
+            for message, problem in current.items():
                 if message not in logged:
-                    _log.warning(found.code, problem=message, cure=found.cure)
+                    _log.warning(problem.code, problem=message, cure=problem.cure)
             logged = set(current)
 
     def _settings(self) -> Iterator[Problem]:
@@ -110,12 +110,12 @@ class IgnoredInputs:
                 continue
             # Decoding every element would be slow, and an endpoint can lack its export.
             first = (place_of(element)[1] for element in islice(rejected, _EXAMPLES))
-            found = (
+            omissions = (
                 (key, address)
                 for key in sorted({*filter(None, first), *remote.index.services()})
                 for address in islice(remote.index.rejected(key), _EXAMPLES)
             )
-            if places := in_turns(found, lambda place: place[0].namespace)[:_EXAMPLES]:
+            if places := in_turns(omissions, lambda place: place[0].namespace)[:_EXAMPLES]:
                 names = sorted(f"{address!a} of {key}" for key, address in places)
                 cures = sorted({_import_cure(cluster, address) for _, address in places})
                 yield Problem(

@@ -13,7 +13,11 @@ Routes = Iterable[tuple[ServiceKey, Summary]]
 
 def kept_on(cluster: str, routes: Routes) -> list[tuple[ServiceKey, KeptLossy]]:
     """Return the routes that use a cluster despite its severe loss, each with the reason."""
-    return [(key, one.kept_lossy[cluster]) for key, one in routes if cluster in one.kept_lossy]
+    return [
+        (key, summary.kept_lossy[cluster])
+        for key, summary in routes
+        if cluster in summary.kept_lossy
+    ]
 
 
 def smallest_remainders(routes: Routes) -> dict[str, Remainder]:
@@ -21,15 +25,15 @@ def smallest_remainders(routes: Routes) -> dict[str, Remainder]:
 
     Only routes count that routing itself would not move for packet loss.
     """
-    found: dict[str, tuple[float, ServiceKey, int, int]] = {}
+    smallest: dict[str, tuple[float, ServiceKey, int, int]] = {}
     for key, summary in routes:
-        counts = {name: (one.others, one.total) for name, one in summary.kept_lossy.items()}
+        counts = {name: (loss.others, loss.total) for name, loss in summary.kept_lossy.items()}
         if majority := summary.majority:
             counts[majority.cluster] = majority.remaining, majority.total
         for name, (remaining, total) in counts.items():
             candidate = remaining / total, key, remaining, total
-            found[name] = min(candidate, found.get(name, candidate))
+            smallest[name] = min(candidate, smallest.get(name, candidate))
     return {
         name: {"service": str(key), "endpoints": remaining, "of": total}
-        for name, (_, key, remaining, total) in found.items()
+        for name, (_, key, remaining, total) in smallest.items()
     }

@@ -23,19 +23,19 @@ class ClusterMembers:
 
 def members_by_cluster(routes: Iterable[tuple[ServiceKey, Summary]]) -> dict[str, ClusterMembers]:
     """Return the clusters that have members, sorted."""
-    found = defaultdict[str, ClusterMembers](ClusterMembers)
+    members = defaultdict[str, ClusterMembers](ClusterMembers)
     for key, summary in routes:
         for name in summary.active:
             if name in summary.members:
-                found[name].services.add(key)
+                members[name].services.add(key)
             else:
-                found[name].only = False
+                members[name].only = False
         for name in summary.failing_members:
-            found[name].services.add(key)
-            found[name].failing.add(key)
+            members[name].services.add(key)
+            members[name].failing.add(key)
         for name in summary.lost_members:
-            found[name].lost.add(key)
+            members[name].lost.add(key)
         for name, hostname in summary.dead_members:
             if name not in summary.lost_members:
-                found[name].pods.add(f"{key.namespace}/{hostname}")
-    return {name: found[name] for name in sorted(found) if found[name].services}
+                members[name].pods.add(f"{key.namespace}/{hostname}")
+    return {name: members[name] for name in sorted(members) if members[name].services}

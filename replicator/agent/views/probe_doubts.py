@@ -47,10 +47,10 @@ class ProbeDoubts:
 
     def _unverified(self, cluster: str, inputs: Inputs, after: Route) -> dict[str, FamilyState]:
         """Leave out a family whose clients go elsewhere, as each has its own route."""
-        found = self.families.of_service(cluster, after.key) if self.families else ()
+        states = self.families.of_service(cluster, after.key) if self.families else ()
         return {
             family: state
-            for family, state in found
+            for family, state in states
             if not inputs.families or family in inputs.families
             if family in ready_by_family(after.clusters[cluster].endpoints)
         }

@@ -24,7 +24,7 @@ def current_failures(prober: Prober, cluster: str) -> dict[VerdictScope, Cause]:
     table = monitor.table
     causes = {group.scope: _cause_of(group.failing) for group in (table.cluster, *table.reported)}
     if monitor.path.cause is Cause.NO_ANSWER:  # A port that never accepted is not "failing".
-        targets = (one for service in table.services.values() for one in service.published)
+        targets = (target for service in table.services.values() for target in service.published)
         causes[VerdictScope()] = _cause_of(targets)
     return {scope: cause for scope, cause in causes.items() if cause is not None}
 

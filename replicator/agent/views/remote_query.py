@@ -36,8 +36,12 @@ class RemoteQueries:
 
     async def ask(self, cluster: str, path: str) -> tuple[int, bytes]:
         """Query the agent of ``cluster``. Raise :class:`UnreachableError` if it cannot respond."""
-        found = (one for one in self._sessions.values() if one.cluster == cluster and one.peer)
-        session = next(found, None)
+        linked = (
+            session
+            for session in self._sessions.values()
+            if session.cluster == cluster and session.peer
+        )
+        session = next(linked, None)
         if session is None:
             message = f"there is no link to {cluster}"
             cure = "check `replicator peers`, or query that cluster's agent directly"

@@ -24,13 +24,13 @@ def _document(timeline: Timeline, shadowed: Collection[Output]) -> RouteTimeline
     return {
         "items": [
             {
-                "at": str(one.at_ns),
-                "message": one.message,
-                "output": one.output.value if one.output else None,
-                "outcome": one.outcome.value if one.outcome else None,
-                "shadow": one.output in shadowed,
+                "at": str(change.at_ns),
+                "message": change.message,
+                "output": change.output.value if change.output else None,
+                "outcome": change.outcome.value if change.outcome else None,
+                "shadow": change.output in shadowed,
             }
-            for one in timeline.changes
+            for change in timeline.changes
         ],
         "since": str(timeline.since_ns) if timeline.since_ns else None,
         "truncated": timeline.truncated,

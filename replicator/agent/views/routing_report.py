@@ -115,32 +115,40 @@ class RoutingReport:
         """Return the ``routing`` part of the status document."""
         groups = self._groups()
         counts = _count(groups)
-        abnormal = [one for one in groups if one.summary.outcome is not RouteOutcome.NORMAL]
+        abnormal = [group for group in groups if group.summary.outcome is not RouteOutcome.NORMAL]
         shown, rest = abnormal[:MAX_GROUPS], abnormal[MAX_GROUPS:]
-        omitted = {key for one in rest for key in one.keys}.difference(*(g.keys for g in shown))
+        omitted = {key for group in rest for key in group.keys}.difference(
+            *(shown_group.keys for shown_group in shown)
+        )
         clusters = self.planner.inventory.remote_clusters()
         restrictions = self._restrictions()
         sole = without_alternative(self.planner.router)
         routes = list(self._routes())
         left = smallest_remainders(routes)
         return {
-            "outcomes": {one.value: counts[one, True] + counts[one, False] for one in RouteOutcome},
+            "outcomes": {
+                outcome.value: counts[outcome, True] + counts[outcome, False]
+                for outcome in RouteOutcome
+            },
             "affected": [
                 {
-                    **self.summary(min(one.keys), one.merged),
-                    "outputs": sorted(output.value for output in one.outputs),
-                    "services": _sample(one.keys),
+                    **self.summary(min(group.keys), group.merged),
+                    "outputs": sorted(output.value for output in group.outputs),
+                    "services": _sample(group.keys),
                 }
-                for one in shown
+                for group in shown
             ],
             "affected_omitted": len(omitted),
-            "paths": [self._path_row(n, groups, sole.get(n, ()), left.get(n)) for n in clusters],
+            "paths": [
+                self._path_row(name, groups, sole.get(name, ()), left.get(name))
+                for name in clusters
+            ],
             "local_zones": self._local_zones(),
             "local_nodes": self._local_nodes(),
             "local_endpoints": self._local_endpoints(),
             "members": self._members(routes),
             "warnings": list(self._warnings()),
-            "restrictions": [self._restriction(one) for one in restrictions[:MAX_GROUPS]],
+            "restrictions": [self._restriction(decision) for decision in restrictions[:MAX_GROUPS]],
             "restrictions_omitted": len(restrictions[MAX_GROUPS:]),
             "fallback_candidate": self._fallback_candidate(groups),
             "fallback_on_calico": self._fallback_on_calico(groups),
@@ -211,16 +219,16 @@ class RoutingReport:
 
         Those of a forgotten cluster are left out, because they have no effect and cannot be ended.
         """
-        found = (
-            one
-            for one in self.decisions.holding.values()
-            if one.kind in {DRAIN, WEIGHT}
-            and one.has_effect
-            and not self.decisions.forgotten(one.subject.cluster)
+        in_force = (
+            decision
+            for decision in self.decisions.holding.values()
+            if decision.kind in {DRAIN, WEIGHT}
+            and decision.has_effect
+            and not self.decisions.forgotten(decision.subject.cluster)
         )
-        ordered = sorted(found, key=lambda one: one.topic)
-        shared = in_turns(ordered, lambda one: one.subject.namespace)
-        return sorted(shared, key=lambda one: bool(one.subject.service))
+        ordered = sorted(in_force, key=lambda decision: decision.topic)
+        shared = in_turns(ordered, lambda decision: decision.subject.namespace)
+        return sorted(shared, key=lambda decision: bool(decision.subject.service))
 
     def _restriction(self, decision: Decision) -> Restriction:
         subject, decisions = decision.subject, self.decisions
@@ -252,7 +260,7 @@ class RoutingReport:
     def _first_with_fallback(self, groups: list[_Group]) -> str | None:
         """Return a service that gets fallback endpoints while they are on."""
         inventory = self.planner.inventory
-        keys = {key for one in groups if Output.GLOBAL in one.outputs for key in one.keys}
+        keys = {key for group in groups if Output.GLOBAL in group.outputs for key in group.keys}
         for key in sorted(keys):
             local = inventory.source.local(key)
             if local.joined is not None and allows_fallback(local, Output.GLOBAL):
@@ -269,7 +277,9 @@ class RoutingReport:
             return self.path(cluster).loss.since_ns
         if reason is Reason.ENDPOINT_UNREACHABLE:
             verdicts = self.path(cluster).verdicts.items()
-            return max((one.since_ns for s, one in verdicts if s.service == key), default=0)
+            return max(
+                (verdict.since_ns for scope, verdict in verdicts if scope.service == key), default=0
+            )
         if reason in UNREACHABLE_REASONS:
             return max(map(self.path(cluster).since, _scopes(key, summary, cluster)))
         if reason in _FAULTS:
@@ -302,8 +312,13 @@ class RoutingReport:
             shape = summary.outcome, summary.active, *causes
             group = groups.get(shape) or groups.setdefault(shape, _Group(summary))
             group.add(key, output, summary)
-        largest = sorted(groups.values(), key=lambda one: (-len(one.keys), describe(one.summary)))
-        shared = in_turns(largest, lambda one: (_worst_first(one), _namespaces(one.keys)))
+        largest = sorted(
+            groups.values(),
+            key=lambda candidate: (-len(candidate.keys), describe(candidate.summary)),
+        )
+        shared = in_turns(
+            largest, lambda candidate: (_worst_first(candidate), _namespaces(candidate.keys))
+        )
         return sorted(shared, key=_worst_first)
 
     def _path_row(
@@ -337,7 +352,9 @@ class RoutingReport:
             "suspect": unprobed is not None,
             "unprobed": _sample(unprobed or ()),
             "unreachable_zones": [self._zone(cluster, scope) for scope in _zones(path)],
-            "unreachable_nodes": self._nodes(cluster, [s for s in path.verdicts if s.node]),
+            "unreachable_nodes": self._nodes(
+                cluster, [scope for scope in path.verdicts if scope.node]
+            ),
             "failing_services": self.failing_services(cluster),
             "packet_loss": self.packet_loss(cluster),
             "drain_leaves": left,
@@ -357,18 +374,18 @@ class RoutingReport:
         rows: list[UnverifiedFamily] = []
         if self.families is None:
             return rows
-        for (family, state), found in self.families.of_cluster(cluster).items():
-            keys = found & {only} if only else found
+        for (family, state), services in self.families.of_cluster(cluster).items():
+            keys = services & {only} if only else services
             active = self.families.in_use(cluster, family, keys & used)
             rows += [
                 {
                     "family": family,
                     "state": state.value,
                     "in_use": in_use,
-                    "services": _sample(some),
+                    "services": _sample(selected),
                 }
-                for in_use, some in ((True, active), (False, keys - active))
-                if some
+                for in_use, selected in ((True, active), (False, keys - active))
+                if selected
             ]
         return rows
 
@@ -398,13 +415,13 @@ class RoutingReport:
         return [
             {
                 "cluster": name,
-                "services": _sample(found.services),
-                "failing": _sample(found.failing),
-                "lost": _sample(found.lost),
-                "pods": _name_sample(found.pods),
-                "only": found.only,
+                "services": _sample(members.services),
+                "failing": _sample(members.failing),
+                "lost": _sample(members.lost),
+                "pods": _name_sample(members.pods),
+                "only": members.only,
             }
-            for name, found in members_by_cluster(routes).items()
+            for name, members in members_by_cluster(routes).items()
         ]
 
     def _local_endpoints(self) -> list[LocalEndpoints]:
@@ -435,7 +452,11 @@ class RoutingReport:
         verdicts = self.path(cluster).verdicts
         rows: list[LocalNodes] = []
         for withheld in (False, True):
-            scopes = [s for s, one in verdicts.items() if s.node and one.withheld is withheld]
+            scopes = [
+                scope
+                for scope, verdict in verdicts.items()
+                if scope.node and verdict.withheld is withheld
+            ]
             if nodes := self._nodes(cluster, scopes):
                 rows.append({"cluster": cluster, "withheld": withheld, **nodes})
         return rows
@@ -447,13 +468,17 @@ class RoutingReport:
             return None
         names = {scope.node for scope in scopes}
         keys = router.nodes.services_on(cluster, names) & router.summaries.keys()
-        endpoints = (one for key in keys for one in ReportingSource(router).imported(cluster, key))
+        endpoints = (
+            endpoint for key in keys for endpoint in ReportingSource(router).imported(cluster, key)
+        )
         return {
             "count": len(names),
             "names": nsmallest(MAX_NAMES, names),
             "since": str(min(map(path.since, scopes))),
             "services": _sample(keys),
-            "zones": _name_sample({one.zone or "" for one in endpoints if one.node in names}),
+            "zones": _name_sample(
+                {endpoint.zone or "" for endpoint in endpoints if endpoint.node in names}
+            ),
             "refused": self._refuses(cluster, scopes),
         }
 
@@ -484,10 +509,10 @@ class RoutingReport:
             since = max(map(path.since, details)) if details else min(map(path.since, scopes))
             failing = {scope.address for scope in scopes if scope.address}
             places = [
-                one
+                endpoint
                 for key in keys
-                for one in source.probeable(cluster, key)
-                if one.ready and (not failing or one.address in failing)
+                for endpoint in source.probeable(cluster, key)
+                if endpoint.ready and (not failing or endpoint.address in failing)
             ]
             rows.append(
                 {
@@ -497,8 +522,8 @@ class RoutingReport:
                     "since": str(since) if since and state != "unverified" else None,
                     "ports": _failing_ports(scopes, places),
                     "endpoints": _name_sample(failing),
-                    "zones": _name_sample({one.zone or "" for one in places}),
-                    "nodes": _name_sample({one.node or "" for one in places}),
+                    "zones": _name_sample({endpoint.zone or "" for endpoint in places}),
+                    "nodes": _name_sample({endpoint.node or "" for endpoint in places}),
                     "services": _sample(keys),
                     "refused": self._refuses(cluster, scopes),
                 }
@@ -509,8 +534,8 @@ class RoutingReport:
         """List a few messages per reason, so that one common warning cannot hide another."""
         reasons = defaultdict[str, dict[str, set[ServiceKey]]](dict)
         for key, warnings in self.planner.warnings.items():
-            for one in warnings:
-                reasons[one.reason].setdefault(one.message, set()).add(key)
+            for warning in warnings:
+                reasons[warning.reason].setdefault(warning.message, set()).add(key)
         for reason, messages in sorted(reasons.items()):
             rows = in_turns(sorted(messages.items()), lambda row: _namespaces(row[1]))
             for text, keys in rows[:MAX_NAMES]:
@@ -573,7 +598,7 @@ def _namespaces(keys: Iterable[ServiceKey]) -> frozenset[str]:
 
 def _count(groups: list[_Group]) -> Counter[tuple[RouteOutcome, bool]]:
     counts, seen = Counter[tuple[RouteOutcome, bool]](), set[ServiceKey]()
-    for group in sorted(groups, key=lambda one: -_SEVERITY[one.summary.outcome]):
+    for group in sorted(groups, key=lambda group: -_SEVERITY[group.summary.outcome]):
         counts[group.summary.outcome, has_fault(group.summary)] += len(group.keys - seen)
         seen |= group.keys
     return counts

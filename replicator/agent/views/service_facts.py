@@ -156,7 +156,7 @@ class FactReader:
         exports = self._inventory.others.exports(local.key)
         if not exports:
             return _typo(local) or f"{_MAKE_GLOBAL}, or {export}"
-        is_imported = any(read_offer(name, found) for name, found in exports.items())
+        is_imported = any(read_offer(name, offered) for name, offered in exports.items())
         return _typo(local) or (export if is_imported else _MAKE_GLOBAL)
 
     def _facts(self, view: ServiceView, output: Output, preview: Preview) -> ServiceFacts:

@@ -97,16 +97,16 @@ class ServiceStates:
         suspects = {key for key in survey.suspects() if self._needs_trace(key)}
         yield
         for key in (yield from _chosen(survey, suspects)):
-            found = attempt("tracing", key, partial(trace_of, self._reader, key))
-            if found and survey.is_reportable(key, found):
-                self._note(key, self._of_trace(key, found))
+            trace = attempt("tracing", key, partial(trace_of, self._reader, key))
+            if trace and survey.is_reportable(key, trace):
+                self._note(key, self._of_trace(key, trace))
             yield
         # Only a warning shows remote pods whose ports or addresses were dropped.
         warned = self._planner.warnings.keys() - self.found.keys()
         for key in (yield from _chosen(survey, survey.without_standby(warned))):
             obstacle = partial(failover_obstacle, self._reader, key)
-            found = attempt("tracing a failover", key, obstacle)
-            if found and not found.clients:
+            trace = attempt("tracing a failover", key, obstacle)
+            if trace and not trace.clients:
                 self._note(key, ServiceState.NO_BACKUP)
             yield
 
@@ -210,17 +210,17 @@ class ServiceStates:
             return True
         return any(index.stated(key) for index in self._reader.indexes.values())
 
-    def _of_trace(self, key: ServiceKey, found: Trace) -> ServiceState | None:
-        if not found.fault:
+    def _of_trace(self, key: ServiceKey, trace: Trace) -> ServiceState | None:
+        if not trace.fault:
             return None
-        if found.step == Step.NOT_IMPORTED and not self._planner.renderer.writes(key):
+        if trace.step == Step.NOT_IMPORTED and not self._planner.renderer.writes(key):
             return None  # In shadow mode, other software may serve the clients.
-        step = found.step
+        step = trace.step
         if step == Step.REFUSED:  # A policy that rejects only the probes looks the same.
             return ServiceState.UNSERVED if self._has_worked(key) else ServiceState.UNPROVEN
-        if found.clients and step not in _DECLARED_IN_VAIN and not self._reader.could_fill_gap(key):
+        if trace.clients and step not in _DECLARED_IN_VAIN and not self._reader.could_fill_gap(key):
             step = Step.PORTS  # A trace names an excluded cluster first, even if it would not help.
-        if not found.clients or step not in _DECLARED_IN_VAIN:
+        if not trace.clients or step not in _DECLARED_IN_VAIN:
             return ServiceState.UNSERVED
         return self._of_gaps(key, step)
 

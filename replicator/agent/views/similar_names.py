@@ -21,13 +21,17 @@ _BACKWARDS = itemgetter(slice(None, None, -1))
 def similar(key: ServiceKey, known: Collection[ServiceKey]) -> list[ServiceKey]:
     """Return namesakes in other namespaces, then similar names in the same one, the best first."""
     namespace, name = key.namespace, key.name
-    namesakes = sorted([one for one in known if one.name == name and one.namespace != namespace])
-    names = [one.name for one in known if one.namespace == namespace and one.name != name]
-    parts = sorted([one for one in names if one in name or name in one])
+    namesakes = sorted(
+        [other for other in known if other.name == name and other.namespace != namespace]
+    )
+    names = [other.name for other in known if other.namespace == namespace and other.name != name]
+    parts = sorted([other_name for other_name in names if other_name in name or name in other_name])
     if len(names) > _MOST:  # A typo leaves the start or the end of a name intact.
         names = [*{*_neighbors(name, names, str), *_neighbors(name, names, _BACKWARDS)}]
     close = get_close_matches(name, names, _MOST, _CUTOFF) + sorted(parts, key=len)[:_MOST]
-    return namesakes[:_MOST] + [ServiceKey(namespace, one) for one in dict.fromkeys(close)]
+    return namesakes[:_MOST] + [
+        ServiceKey(namespace, other_name) for other_name in dict.fromkeys(close)
+    ]
 
 
 def _neighbors(name: str, names: list[str], order: Callable[[str], str]) -> list[str]:

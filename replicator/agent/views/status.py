@@ -85,7 +85,9 @@ class Views:
             "clusters": self.state.clusters(),
             "peers": peers,
             "forgotten": self.replica.decisions.all_forgotten(),
-            "withdrawals_held": cast("list[Withdrawn]", [described(one) for one in held]),
+            "withdrawals_held": cast(
+                "list[Withdrawn]", [described(withdrawal) for withdrawal in held]
+            ),
             "source": source,
             "target": target,
             "shadow": self._shadow(),
@@ -129,7 +131,7 @@ class Views:
             "services": services,
             "agree": agree,
             "canary": [] if shadow.ended else [*self.settings.target.canary],
-            "delay_ms": {side: one.summary() for side, one in shadow.delays.items()},
+            "delay_ms": {side: delays.summary() for side, delays in shadow.delays.items()},
         }
 
     def config(self) -> Json:
@@ -152,5 +154,7 @@ def _health(kind: str, cluster: Cluster | None) -> SideRow:
         for resource in health.resources
     ]
     counters = dict(sorted(health.counters.items()))
-    synced = health.synced and all(one.outdated_seconds is None for one in health.resources)
+    synced = health.synced and all(
+        resource.outdated_seconds is None for resource in health.resources
+    )
     return {"kind": kind, "synced": synced, "resources": resources, "counters": counters}

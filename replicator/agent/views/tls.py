@@ -30,18 +30,18 @@ def tls_row(tls: LiveTls) -> TlsRow:
 
 def handshake_row(tls: LiveTls, cluster: str) -> HandshakeRow | None:
     """Describe the last dial of ``cluster``, if it failed because of TLS."""
-    if (found := tls.failures.dials.get(cluster)) is None:
+    if (inspection := tls.failures.dials.get(cluster)) is None:
         return None
     expected = PeerIdentity(tls.identity.trust_domain, cluster)
-    agent = "peer" if found.identity in {expected, None} else "other_agent"
+    agent = "peer" if inspection.identity in {expected, None} else "other_agent"
     return {
-        "server": "foreign" if found.foreign else agent,
-        "rejected": found.rejected,
-        "rejected_by_peer": found.rejected_by_peer,
-        "subject": found.subject,
-        "identity": str(found.identity) if found.identity else None,
-        "not_before": _nanoseconds(found.valid.start) if found.valid else None,
-        "not_after": _nanoseconds(found.valid.end) if found.valid else None,
-        "same_issuer": found.same_issuer,
-        "time": _nanoseconds(found.time) if found.time else None,
+        "server": "foreign" if inspection.foreign else agent,
+        "rejected": inspection.rejected,
+        "rejected_by_peer": inspection.rejected_by_peer,
+        "subject": inspection.subject,
+        "identity": str(inspection.identity) if inspection.identity else None,
+        "not_before": _nanoseconds(inspection.valid.start) if inspection.valid else None,
+        "not_after": _nanoseconds(inspection.valid.end) if inspection.valid else None,
+        "same_issuer": inspection.same_issuer,
+        "time": _nanoseconds(inspection.time) if inspection.time else None,
     }

@@ -34,16 +34,18 @@ _MISTAKES = {
 
 def trace_of(reader: FactReader, key: ServiceKey) -> Trace | None:
     """Return why some clients of a service have no working endpoint."""
-    found = filter(None, map(trace, reader.read(key)))
-    return max(found, key=lambda broken: broken.fault, default=None)
+    traces_by_output = filter(None, map(trace, reader.read(key)))
+    return max(traces_by_output, key=lambda broken: broken.fault, default=None)
 
 
 def failover_obstacle(reader: FactReader, key: ServiceKey) -> Trace | None:
     """Return the mistake that would keep clients from ready remote pods if the local ones fail."""
     if not reader.planner.renderer.writes(key):
         return None
-    found = filter(None, map(trace, reader.read(key, after_failover=True)))
-    return next((broken for broken in found if broken.fault and broken.step in _MISTAKES), None)
+    traces_by_output = filter(None, map(trace, reader.read(key, after_failover=True)))
+    return next(
+        (broken for broken in traces_by_output if broken.fault and broken.step in _MISTAKES), None
+    )
 
 
 def traces(reader: FactReader) -> Traces:
@@ -51,22 +53,24 @@ def traces(reader: FactReader) -> Traces:
     survey = Survey(reader)
     suspects, attempt = survey.suspects(), reader.planner.router.defects.attempt
     unserved = {
-        key: found
+        key: broken
         for key in survey.varied(suspects)
-        if (found := attempt("tracing", key, partial(trace_of, reader, key)))
-        and survey.is_reportable(key, found)
+        if (broken := attempt("tracing", key, partial(trace_of, reader, key)))
+        and survey.is_reportable(key, broken)
     }
     unprotected = {
-        key: found
+        key: broken
         for key in survey.varied(survey.without_standby() - unserved.keys())
-        if (found := attempt("tracing a failover", key, partial(failover_obstacle, reader, key)))
+        if (broken := attempt("tracing a failover", key, partial(failover_obstacle, reader, key)))
     }
     unexported: list[Unexported] = []
     for key, cure, cause in islice(survey.unexported(), MAX_TRACED):
         unexported.append({"service": str(key), "cure": cure, "cause": cause})
         is_alone = survey.ready_in(key) and survey.has_one_exporter(key)
         if is_alone and len(unprotected) < MAX_TRACED:
-            unprotected |= {key: found} if (found := not_exported(survey.here, cure, cause)) else {}
+            unprotected |= (
+                {key: broken} if (broken := not_exported(survey.here, cure, cause)) else {}
+            )
     return {
         "unserved": _rows(unserved.items()),
         "unprotected": _rows(unprotected.items()),
@@ -75,9 +79,9 @@ def traces(reader: FactReader) -> Traces:
     }
 
 
-def _rows(found: Iterable[tuple[ServiceKey, Trace]]) -> list[TraceRow]:
+def _rows(traced: Iterable[tuple[ServiceKey, Trace]]) -> list[TraceRow]:
     services = defaultdict[Trace, list[ServiceKey]](list)
-    for key, broken in found:
+    for key, broken in traced:
         services[broken].append(key)
     return [broken.row(keys) for broken, keys in sorted(services.items())]
 
@@ -97,17 +101,17 @@ class Survey:
 
     def suspects(self) -> set[ServiceKey]:
         """Return the services whose clients may have no working endpoint."""
-        found = {*self._reader.failing, *self._refusing, *self._warned(UNSERVED, _EXCLUDED)}
-        found.update(
+        keys = {*self._reader.failing, *self._refusing, *self._warned(UNSERVED, _EXCLUDED)}
+        keys.update(
             key
             for key, summaries in self._summaries.items()
             for summary in summaries.values()
             if summary.outcome is RouteOutcome.NO_ENDPOINTS
         )
-        found = set(filter(self._has_clients, found))
+        keys = set(filter(self._has_clients, keys))
         if self._inventory.settings.mcs:
-            found.update(filter(self._is_left_empty, self._shared))
-        return found
+            keys.update(filter(self._is_left_empty, self._shared))
+        return keys
 
     def _has_clients(self, key: ServiceKey) -> bool:
         return bool(routes_with_clients(self._planner, self._reader.waiting, key))
@@ -125,11 +129,11 @@ class Survey:
         is_included = self._inventory.settings.namespaces.admits_service(key)
         return is_included and (not outputs or bool(local.skipped)) and bool(self.ready_in(key))
 
-    def is_reportable(self, key: ServiceKey, found: Trace) -> bool:
+    def is_reportable(self, key: ServiceKey, broken: Trace) -> bool:
         """Leave out what the probes' own findings report, and a gap that has not lasted."""
-        if found.clients and found.step not in {Step.REFUSED, Step.NOT_WRITTEN}:
+        if broken.clients and broken.step not in {Step.REFUSED, Step.NOT_WRITTEN}:
             return UNSERVED in self._reasons(key)
-        return found.step != Step.UNREACHABLE
+        return broken.step != Step.UNREACHABLE
 
     def without_standby(self, among: Collection[ServiceKey] | None = None) -> set[ServiceKey]:
         """Return the services that may be unable to use another cluster's ready pods."""
@@ -174,7 +178,9 @@ class Survey:
     def ready_in(self, key: ServiceKey) -> tuple[str, ...]:
         """Return the remote clusters that publish a ready endpoint."""
         indexes = self._reader.indexes.items()
-        return tuple(n for n, index in indexes if index.shows_ready(key) or index.hides_ready(key))
+        return tuple(
+            name for name, index in indexes if index.shows_ready(key) or index.hides_ready(key)
+        )
 
     def has_one_exporter(self, key: ServiceKey) -> bool:
         """Whether a service is global in a single cluster, where that can have no effect."""
@@ -184,7 +190,7 @@ class Survey:
     def symptoms(self, key: ServiceKey) -> Hashable:
         """Return a value that is equal for services whose traces are probably alike."""
         summaries = self._summaries.get(key, {}).values()
-        routes = tuple((found.active, *found.causes.items()) for found in summaries)
+        routes = tuple((summary.active, *summary.causes.items()) for summary in summaries)
         failures = key in self._reader.failing, key in self._refusing
         return routes, failures, self._reasons(key), self.ready_in(key)
 

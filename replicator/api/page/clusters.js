@@ -9,7 +9,7 @@ const STATES = { never_connected: "not connected", unreachable: "disconnected", 
 
 /** Returns the links between clusters. A link is faulty if either end reports a fault. */
 function links() {
-  const found = new Map();
+  const byEnds = new Map();
   const me = known.status.agent.cluster;
   for (const status of statuses()) {
     const here = status.agent.cluster;
@@ -18,15 +18,15 @@ function links() {
       const fault = faultOf(status, peer.cluster);
       const ends = [here, peer.cluster].sort();
       const key = ends.join(" ");
-      const link = found.get(key) ?? { key, ends, ours: ends.includes(me), fault: null, rtt: null };
+      const link = byEnds.get(key) ?? { key, ends, ours: ends.includes(me), fault: null, rtt: null };
       link.fault ??= fault ? fault.message : null;
       link.rtt ??= peer.rtt_ms;
-      found.set(key, link);
+      byEnds.set(key, link);
     }
   }
-  if (map.places.size <= DENSE) return found;
+  if (map.places.size <= DENSE) return byEnds;
   // Hundreds of healthy links between other clusters would hide the faulty ones.
-  return new Map([...found].filter(([, link]) => link.ours || link.fault));
+  return new Map([...byEnds].filter(([, link]) => link.ours || link.fault));
 }
 
 /** Returns the height of the ellipse, which grows so that each cluster has room for its label. */
@@ -97,10 +97,10 @@ function drawLink(link, labelled) {
 
 /** Describes the drains and weights in force for a cluster, or returns an empty string. */
 function restrictionOf(cluster) {
-  const all = known.decisions.filter((one) => one.in_force && one.cluster === cluster && ["drain", "weight"].includes(one.kind));
-  const drain = drainOf(cluster), weight = all.find((one) => one.kind === "weight" && !one.service);
+  const all = known.decisions.filter((decision) => decision.in_force && decision.cluster === cluster && ["drain", "weight"].includes(decision.kind));
+  const drain = drainOf(cluster), weight = all.find((decision) => decision.kind === "weight" && !decision.service);
   if (drain) return drain.evacuated ? "evacuated" : "drained";
-  const services = (kind) => all.filter((one) => one.kind === kind && one.service).length;
+  const services = (kind) => all.filter((decision) => decision.kind === kind && decision.service).length;
   return [
     weight && `weight ${weight.setting}%`,
     services("drain") && `${plural(services("drain"), "service")} drained`,
@@ -108,7 +108,7 @@ function restrictionOf(cluster) {
   ].filter(Boolean).join(", ");
 }
 
-const unreachableZones = (path) => (path?.unreachable_zones ?? []).map((one) => one.zone);
+const unreachableZones = (path) => (path?.unreachable_zones ?? []).map((entry) => entry.zone);
 
 /** Returns the probe verdict on a cluster and its zones. */
 function pathState(path) {
@@ -139,7 +139,7 @@ function urgencyOf(row) {
 }
 
 const drainOf = (cluster) => known.decisions.find(
-  (one) => one.holds && one.kind === "drain" && one.cluster === cluster && !one.service && one.setting !== "undrained");
+  (decision) => decision.holds && decision.kind === "drain" && decision.cluster === cluster && !decision.service && decision.setting !== "undrained");
 
 function showClusters() {
   const { peers, routing } = known.status;
@@ -164,7 +164,7 @@ function showClusters() {
   clusters.forEach((row, number) => {
     const state = stateOf(row);
     const routed = trafficOf(row.cluster);
-    const peer = peers.find((one) => one.cluster === row.cluster);
+    const peer = peers.find((candidate) => candidate.cluster === row.cluster);
     const lag = row.convergence_ms?.p50;
     const line = body.children[number] ?? body.appendChild(clusterRow());
     line.className = state.bad ? "bad" : state.restriction ? "restricted" : "";

@@ -21,11 +21,11 @@ function command(text) {
 /** Renders the agents' findings about a cluster. Those that many agents share are folded. */
 function reportsAbout(name) {
   const groups = new Map();
-  for (const one of findings().filter(({ about, by }) => (about || by) === name)) {
-    groups.set(one.key, [...(groups.get(one.key) ?? []), one]);
+  for (const finding of findings().filter(({ about, by }) => (about || by) === name)) {
+    groups.set(finding.key, [...(groups.get(finding.key) ?? []), finding]);
   }
   return [...groups.values()].flatMap((group) => {
-    const lines = group.map((one) => make("p", {}, `In ${one.by}: ${one.message}${one.cure ? `; ${one.cure}` : ""}.`));
+    const lines = group.map((finding) => make("p", {}, `In ${finding.by}: ${finding.message}${finding.cure ? `; ${finding.cure}` : ""}.`));
     if (lines.length <= MAX_NAMES) return lines;
     return [lines[0], make("details", {}, make("summary", {}, plural(lines.length - 1, "similar report")), ...lines.slice(1))];
   });
@@ -41,7 +41,7 @@ function showCluster(name) {
     : ["To move its traffic to the other clusters, run:",
       `replicator drain ${name} --reason "…" ${how}`];
   const path = pathOf(name);
-  open(name, ...(reports.length ? reports : [make("p", {}, `No fault in this cluster is reported by ${listed(statuses().map((one) => one.agent.cluster))}.`)]),
+  open(name, ...(reports.length ? reports : [make("p", {}, `No fault in this cluster is reported by ${listed(statuses().map((status) => status.agent.cluster))}.`)]),
     path ? make("p", {}, `Data path: ${path.state}${path.detail && ` (${path.detail})`}.`) : "",
     make("h3", {}, `What if ${name} goes down?`), whatIf(name),
     make("h3", {}, drained ? "Drained" : "Drain"), make("p", {}, wanted[0]), command(wanted[1]),
@@ -91,11 +91,11 @@ function renderCount({ node_agents: nodeAgents, items, uncounted: gaps, counts_d
   if (!nodeAgents) return [make("p", { className: "quiet" }, "Only new connections follow a route, and open ones stay: this cluster has no node agents.")];
   const uncounted = countsDirect ? gaps : [...gaps, { reason: "its agent is too old to count those of ingress controllers and headless clients" }];
   const none = excluded ? "none on the covered nodes" : "none";
-  const rows = items.map((one) => `${one.connections} to ${one.cluster ?? "no cluster"} (${one.stay ?? "to be closed"})`);
+  const rows = items.map((row) => `${row.connections} to ${row.cluster ?? "no cluster"} (${row.stay ?? "to be closed"})`);
   const where = ({ nodes }) => (nodes ? ` on ${plural(nodes.count, "node")} (${nodes.names.join(", ")})` : "");
   return [
     rows.length || !uncounted.length ? make("p", {}, `Open connections: ${rows.join(", ") || none}.`) : "",
-    ...uncounted.map((one) => make("p", { className: "quiet" }, `Open connections${where(one)} are unknown: ${one.reason}.`)),
+    ...uncounted.map((gap) => make("p", { className: "quiet" }, `Open connections${where(gap)} are unknown: ${gap.reason}.`)),
     excluded ? make("p", { className: "quiet" }, `Open connections${where({ nodes: excluded })} are neither counted nor closed: the node agents' placement excludes these nodes.`) : "",
   ];
 }
@@ -103,9 +103,9 @@ function renderCount({ node_agents: nodeAgents, items, uncounted: gaps, counts_d
 /** Renders a service's routes, connections and warnings, then its endpoints by cluster. */
 function renderExplanation(data, connections) {
   const by = new Map();
-  for (const one of data.endpoints) {
-    const cluster = one.item.tag.slice(0, one.item.tag.lastIndexOf(":"));
-    by.set(cluster, [...(by.get(cluster) ?? []), one]);
+  for (const endpoint of data.endpoints) {
+    const cluster = endpoint.item.tag.slice(0, endpoint.item.tag.lastIndexOf(":"));
+    by.set(cluster, [...(by.get(cluster) ?? []), endpoint]);
   }
   const parts = [
     ...(data.cause ? [renderCause(data.cause)] : []),
@@ -115,7 +115,7 @@ function renderExplanation(data, connections) {
     ...data.notes.map((note) => make("p", {}, `Note: ${note}.`)),
   ];
   for (const [cluster, all] of by) {
-    const ready = all.filter((one) => one.item.ready).length;
+    const ready = all.filter((endpoint) => endpoint.item.ready).length;
     parts.push(make("h3", {}, `${cluster}: ${ready} of ${all.length} published as ready`));
     for (const { item, told: sentences, why } of all.slice(0, 100)) {
       const summary = make("summary", {}, `${item.address} ${item.ready ? "ready" : "not ready"}`);
@@ -142,7 +142,7 @@ function renderRoute(route) {
   return [
     make("h3", { className: route.fault ? "bad" : "" }, `${route.title}: ${(since && route.dated_message) || route.message + since}`),
     make("p", { className: "quiet" }, `Policy: ${route.policy}`),
-    ...route.clusters.map((one) => make("p", {}, `${one.message}: ${one.state}, ${one.in_use} of ${plural(one.endpoints, "endpoint")} in use.`)),
+    ...route.clusters.map((part) => make("p", {}, `${part.message}: ${part.state}, ${part.in_use} of ${plural(part.endpoints, "endpoint")} in use.`)),
   ];
 }
 
@@ -158,7 +158,7 @@ function whatIf(cluster) {
   const clients = known.status.clusters.map((row) => row.cluster).filter((name) => name !== cluster);
   if (!clients.length) return make("p", {}, "There is no other cluster.");
   const queue = clients.map((name) => ({ name, part: make("div", {}, make("p", { className: "quiet" }, `Checking ${name} …`)) }));
-  const parts = make("div", { id: "what-if" }, ...queue.map((one) => one.part));
+  const parts = make("div", { id: "what-if" }, ...queue.map((entry) => entry.part));
   const total = make("p"), lost = new Set();
   const stillWanted = () => parts.isConnected && $("detail").open;
   let checked = 0;
@@ -167,7 +167,7 @@ function whatIf(cluster) {
     try {
       const impact = await fetchImpact(cluster, name, stillWanted);
       part.replaceChildren(...renderImpact(cluster, name, impact));
-      for (const row of impact.items.filter((one) => one.effect === "lost")) lost.add(`${row.namespace}/${row.service}`);
+      for (const row of impact.items.filter((candidate) => candidate.effect === "lost")) lost.add(`${row.namespace}/${row.service}`);
       checked++;
     } catch (error) {
       part.replaceChildren(make("p", { className: "bad" }, `Could not check ${name}: ${error.message}`));

@@ -92,61 +92,61 @@ const nanotime = (text) => Number(BigInt(text) / 1000000n);
 function statuses() {
   const now = Date.now();
   const maxAge = Math.max(MAX_AGE_MS, 2 * REMOTE_POLL_MS * known.others.size); // a round of polls must fit
-  const recent = [...known.others.values()].filter((one) => now - one.at < maxAge);
-  return [known.status, ...recent.map((one) => one.status)];
+  const recent = [...known.others.values()].filter((other) => now - other.at < maxAge);
+  return [known.status, ...recent.map((other) => other.status)];
 }
 
-const isImpact = (one) => CLIENT_IMPACT.includes(one.code);
-const isExclusion = (one) => one.code === "cluster_excluded";
-const pathOf = (cluster) => known.status.routing?.paths.find((one) => one.cluster === cluster);
-const faultOf = (status, cluster) => status.findings.find((one) => one.about === cluster && !isImpact(one));
+const isImpact = (finding) => CLIENT_IMPACT.includes(finding.code);
+const isExclusion = (finding) => finding.code === "cluster_excluded";
+const pathOf = (cluster) => known.status.routing?.paths.find((path) => path.cluster === cluster);
+const faultOf = (status, cluster) => status.findings.find((finding) => finding.about === cluster && !isImpact(finding));
 
 /** Merges the notices of all agents. */
 function notices() {
-  const found = new Map();
+  const byKey = new Map();
   for (const status of statuses()) {
-    for (const one of status.notices ?? []) {
-      if (!found.has(one.key)) found.set(one.key, { ...one, by: status.agent.cluster });
+    for (const notice of status.notices ?? []) {
+      if (!byKey.has(notice.key)) byKey.set(notice.key, { ...notice, by: status.agent.cluster });
     }
   }
-  return [...found.values()];
+  return [...byKey.values()];
 }
 
 /** Returns the findings of all agents, the most severe first. */
 function findings() {
-  const withAgent = (status) => (status.findings ?? []).map((one) => ({ ...one, by: status.agent.cluster }));
+  const withAgent = (status) => (status.findings ?? []).map((finding) => ({ ...finding, by: status.agent.cluster }));
   return known.status ? statuses().flatMap(withAgent).sort((a, b) => b.exit_status - a.exit_status) : [];
 }
 
 const identity = (finding) => [finding.by, finding.key, finding.exit_status].join();
 
 /** Returns a notice or a finding as a headline with the sentences that follow it. */
-function describeNotice(one) {
-  const startsWithName = isImpact(one) || isExclusion(one) || one.code === "cluster_weighted";
-  const local = startsWithName ? one.message : sentence(one.message);
-  const headline = one.by === known.status.agent.cluster ? local : `In ${one.by}: ${one.message}`;
-  return { key: one.key, headline, rest: [sentence(one.cure)] };
+function describeNotice(notice) {
+  const startsWithName = isImpact(notice) || isExclusion(notice) || notice.code === "cluster_weighted";
+  const local = startsWithName ? notice.message : sentence(notice.message);
+  const headline = notice.by === known.status.agent.cluster ? local : `In ${notice.by}: ${notice.message}`;
+  return { key: notice.key, headline, rest: [sentence(notice.cure)] };
 }
 
 /** Capitalizes a cause's detail, unless it starts with the name of a cluster or a service. */
 function detail(text) {
   const [first] = text.split(/[\s:,']/, 1);
-  const isName = first.includes("/") || known.status.clusters.some((one) => one.cluster === first);
+  const isName = first.includes("/") || known.status.clusters.some((row) => row.cluster === first);
   return isName ? text : sentence(text);
 }
 
 /** Returns a cause as a headline with the sentences that follow it. */
-function describeCause(one) {
-  const ownProblem = one.scope === "agent" || (one.scope === "node" && one.code !== "node_unreachable");
-  const namesServices = TRACED.includes(one.code) && one.scope === "service";
-  const subject = ownProblem ? `In ${one.subject}` : namesServices ? one.subject : sentence(one.subject);
-  const began = one.since ? nanotime(one.since) : null;
+function describeCause(cause) {
+  const ownProblem = cause.scope === "agent" || (cause.scope === "node" && cause.code !== "node_unreachable");
+  const namesServices = TRACED.includes(cause.code) && cause.scope === "service";
+  const subject = ownProblem ? `In ${cause.subject}` : namesServices ? cause.subject : sentence(cause.subject);
+  const began = cause.since ? nanotime(cause.since) : null;
   const since = began ? `Since ${new Date(began).toLocaleString([], { hour12: false })}` : "";
   return {
-    key: [one.scope, one.clusters, one.scope === "agent" ? one.code : "", namesServices ? one.message : ""].join(),
+    key: [cause.scope, cause.clusters, cause.scope === "agent" ? cause.code : "", namesServices ? cause.message : ""].join(),
     began,
-    headline: `${subject}: ${one.message}`,
-    rest: [since, sentence(one.impact), ...one.details.map(detail), sentence(one.cure)],
+    headline: `${subject}: ${cause.message}`,
+    rest: [since, sentence(cause.impact), ...cause.details.map(detail), sentence(cause.cure)],
   };
 }
 
@@ -168,7 +168,7 @@ function showVerdict() {
   const [urgent, warnings] = [true, false].map((wanted) => causes.filter((cause) => isUrgent(cause) === wanted).map(describeCause));
   const moving = [...noted.filter(isImpact), ...noted.filter(isExclusion)];
   // The causes lag while a peer does not answer. Until then, a newer fault stands in for them.
-  const isNewFault = (one) => one.exit_status && !known.diagnosed.has(identity(one));
+  const isNewFault = (finding) => finding.exit_status && !known.diagnosed.has(identity(finding));
   const undiagnosed = urgent.length || !known.causes ? [] : findings().filter(isNewFault).slice(0, 1);
   const ranked = [...urgent, ...[...undiagnosed, ...moving].map(describeNotice), ...warnings];
   let [headline, cure, state] = ["Loading …", "", "waiting"];
@@ -188,12 +188,12 @@ function showVerdict() {
   put($("partial"), missing && `No answer from ${missing}, so this diagnosis may miss a fault or its extent.`);
   $("verdict").className = state;
   document.querySelector("main").classList.toggle("old", Boolean(known.failed));
-  const rest = [...ranked.slice(1), ...noted.filter((one) => !moving.includes(one)).map(describeNotice)];
-  const more = known.failed ? [] : rest.map((one) => sentences([one.headline, ...one.rest]));
+  const rest = [...ranked.slice(1), ...noted.filter((notice) => !moving.includes(notice)).map(describeNotice)];
+  const more = known.failed ? [] : rest.map((problem) => sentences([problem.headline, ...problem.rest]));
   list($("others"), more);
   put($("more").firstChild, plural(more.length, "more finding"));
   $("more").hidden = !more.length;
-  const key = known.failed ? "failed" : ranked.map((one) => one.key).join();
+  const key = known.failed ? "failed" : ranked.map((problem) => problem.key).join();
   if ($("said").dataset.key !== key) {
     $("said").dataset.key = key;
     put($("said"), `${headline} ${cure}`); // screen readers announce changes only
@@ -235,8 +235,8 @@ async function pollServices() {
 function doubtAbout(cluster) {
   if (!known.status) return "";
   if (pathOf(cluster)?.state === "unreachable") return "unreachable";
-  const row = known.status.clusters.find((one) => one.cluster === cluster);
-  const reported = known.status.findings.some((one) => one.about === cluster && one.code === "traffic_to_silent_cluster");
+  const row = known.status.clusters.find((candidate) => candidate.cluster === cluster);
+  const reported = known.status.findings.some((finding) => finding.about === cluster && finding.code === "traffic_to_silent_cluster");
   return reported || (row?.state !== "fresh" && faultOf(known.status, cluster)) ? "silent" : "";
 }
 
@@ -247,8 +247,8 @@ function readiness({ namespace, service, clusters }) {
   const lost = clusters.filter((row) => row.ready && doubtAbout(row.cluster));
   const ready = total(clusters, "ready") - total(lost, "ready");
   if (lost.length) return { bad: true, text: `${ready} ready; ${place(lost)} ${doubtAbout(lost[0].cluster)}` };
-  const drains = known.decisions.filter((one) => one.in_force && one.kind === "drain" && (!one.service || one.service === `${namespace}/${service}`));
-  const drained = clusters.filter((row) => row.ready && drains.some((one) => one.cluster === row.cluster));
+  const drains = known.decisions.filter((decision) => decision.in_force && decision.kind === "drain" && (!decision.service || decision.service === `${namespace}/${service}`));
+  const drained = clusters.filter((row) => row.ready && drains.some((decision) => decision.cluster === row.cluster));
   if (drained.length) return { bad: false, text: `${ready} ready, ${total(drained, "ready")} of them drained` };
   return { bad: !ready, text: ready ? `${ready} of ${total(clusters, "endpoints")} ready in ${place(clusters)}` : "none ready" };
 }
@@ -261,15 +261,15 @@ function showServices() {
   while (rows.children.length > Math.max(0, count)) rows.lastChild.remove();
   while (rows.children.length < count) rows.append(make("div", { role: "option" }, make("span"), make("span")));
   [...rows.children].forEach((row, number) => {
-    const at = first + number, one = known.rows.get(at);
-    const state = one ? readiness(one) : { text: "" };
+    const at = first + number, service = known.rows.get(at);
+    const state = service ? readiness(service) : { text: "" };
     row.id = `service-${at}`;
     row.style.top = `${at * known.rowHeight}px`;
     row.className = state.bad ? "bad" : "";
     row.setAttribute("aria-posinset", at + 1);
     row.setAttribute("aria-setsize", known.total);
     row.setAttribute("aria-selected", at === known.chosen);
-    put(row.children[0], one ? `${one.namespace}/${one.service}` : "…");
+    put(row.children[0], service ? `${service.namespace}/${service.service}` : "…");
     put(row.children[1], state.text);
   });
   box.setAttribute("aria-activedescendant", known.total ? `service-${known.chosen}` : "");
@@ -310,8 +310,8 @@ function pressed(event) {
 }
 
 function explainChosen() {
-  const one = known.rows.get(known.chosen);
-  if (one) explain(one, known.status.agent.cluster);
+  const service = known.rows.get(known.chosen);
+  if (service) explain(service, known.status.agent.cluster);
 }
 
 // ---- timeline -----------------------------------------------------------------------------------
@@ -323,33 +323,33 @@ function addEvent(at, text, kind) {
 
 /** Records the causes that appeared or were resolved since the last poll. */
 function recordChanges(problems) {
-  const now = new Map(problems.map((one) => [one.key, one]));
+  const now = new Map(problems.map((problem) => [problem.key, problem]));
   if (known.problems === null) {
-    for (const peer of known.status.peers.filter((one) => one.connected_seconds !== null)) {
+    for (const peer of known.status.peers.filter((candidate) => candidate.connected_seconds !== null)) {
       addEvent(Date.now() - peer.connected_seconds * 1000, `${peer.cluster}: connected`, "");
     }
   }
-  for (const [key, one] of now) {
+  for (const [key, problem] of now) {
     if (known.problems?.has(key)) continue;
-    const earlier = one.began === null && known.problems === null ? " (began before this page was opened)" : "";
-    addEvent(one.began ?? Date.now(), `${one.headline}${earlier}.`, "bad");
+    const earlier = problem.began === null && known.problems === null ? " (began before this page was opened)" : "";
+    addEvent(problem.began ?? Date.now(), `${problem.headline}${earlier}.`, "bad");
   }
-  for (const [key, one] of known.problems ?? []) {
-    if (!now.has(key)) addEvent(Date.now(), `No longer reported: ${one.headline}.`, "");
+  for (const [key, problem] of known.problems ?? []) {
+    if (!now.has(key)) addEvent(Date.now(), `No longer reported: ${problem.headline}.`, "");
   }
   known.problems = now;
 }
 
-function decided(one) {
-  const subject = [one.service, one.cluster].filter(Boolean).join(" of ") || "all clusters";
-  const what = typeof one.setting === "number" ? `${one.kind} ${one.setting} %`
-    : one.kind === "close-connections" ? `close connections after ${one.setting}` : one.setting;
-  return { at: nanotime(one.at), text: `${subject}: ${what} by ${one.by}${one.reason ? ` (${one.reason})` : ""}`, kind: "decided" };
+function decided(decision) {
+  const subject = [decision.service, decision.cluster].filter(Boolean).join(" of ") || "all clusters";
+  const what = typeof decision.setting === "number" ? `${decision.kind} ${decision.setting} %`
+    : decision.kind === "close-connections" ? `close connections after ${decision.setting}` : decision.setting;
+  return { at: nanotime(decision.at), text: `${subject}: ${what} by ${decision.by}${decision.reason ? ` (${decision.reason})` : ""}`, kind: "decided" };
 }
 
 function showEvents() {
   const events = [...known.events, ...known.decisions.map(decided)].sort((a, b) => b.at - a.at).slice(0, EVENTS);
-  const key = events.map((one) => one.at).join();
+  const key = events.map((event) => event.at).join();
   const now = Math.floor(Date.now() / STEP_MS);
   const strip = $("pace");
   const most = Math.max(10, ...known.pace.values());
@@ -359,16 +359,16 @@ function showEvents() {
     const height = (40 * count) / most;
     draw(strip, "rect", { x: 600 - (now - step + 1) * 10, y: 48 - height, width: 8, height });
   }
-  for (const one of events.filter((event) => event.kind && event.at > Date.now() - STEP_MS * STEPS)) {
-    draw(strip, "rect", { x: 600 - (Date.now() - one.at) / 500, y: 0, width: 2, height: 48, class: one.kind });
+  for (const event of events.filter((event) => event.kind && event.at > Date.now() - STEP_MS * STEPS)) {
+    draw(strip, "rect", { x: 600 - (Date.now() - event.at) / 500, y: 0, width: 2, height: 48, class: event.kind });
   }
   const changes = [...known.pace.values()].reduce((sum, count) => sum + count, 0);
   const since = Date.now() - OPENED < STEP_MS * STEPS ? "since this page was opened" : "in the last five minutes";
   put($("latest"), `${plural(changes, "endpoint")} changed ${since}${known.last ? `; last: ${known.last}` : ""}`);
   if ($("events").dataset.key === key) return;
   $("events").dataset.key = key;
-  $("events").replaceChildren(...events.map((one) =>
-    make("li", {}, make("time", {}, clock(one.at)), make("span", { className: one.kind }, one.text))));
+  $("events").replaceChildren(...events.map((event) =>
+    make("li", {}, make("time", {}, clock(event.at)), make("span", { className: event.kind }, event.text))));
 }
 
 function changed(event) {
@@ -397,12 +397,12 @@ async function pollCauses() {
   const data = await request("causes").catch(() => null);
   known.diagnosed = covered;
   known.causes = data?.items ?? null;
-  known.unchecked = (data?.unchecked ?? []).map((one) => one.cluster);
+  known.unchecked = (data?.unchecked ?? []).map((gap) => gap.cluster);
   known.diagnosing = false;
 }
 
 async function pollLocal() {
-  const keys = () => known.status?.findings.map((one) => [one.code, one.about]).join();
+  const keys = () => known.status?.findings.map((finding) => [finding.code, finding.about]).join();
   try {
     const before = keys();
     known.status = await request("status");
@@ -417,7 +417,7 @@ async function pollLocal() {
 
 async function pollRemote() {
   const good = (known.status?.peers ?? [])
-    .filter((peer) => peer.state === "connected" && !known.status.findings.some((one) => one.key === `gone ${peer.cluster}`))
+    .filter((peer) => peer.state === "connected" && !known.status.findings.some((finding) => finding.key === `gone ${peer.cluster}`))
     .map((peer) => peer.cluster);
   const last = (name) => known.others.get(name)?.asked ?? 0;
   const next = good.sort((a, b) => last(a) - last(b))[0];

@@ -8,12 +8,12 @@ const EXCLUSIONS = { not_listed: "not listed", zero_weight: "weight 0" }; // by 
 const traffic = { name: "", routes: null, error: "" };
 
 const selectedName = () => {
-  const one = known.rows.get(known.chosen);
-  return one && known.total ? `${one.namespace}/${one.service}` : "";
+  const service = known.rows.get(known.chosen);
+  return service && known.total ? `${service.namespace}/${service.service}` : "";
 };
 
 /** Returns the route on display. A service has one route for each way that clients reach it. */
-const shownRoute = () => traffic.routes?.find((one) => one.output === $("output").value) ?? traffic.routes?.[0];
+const shownRoute = () => traffic.routes?.find((route) => route.output === $("output").value) ?? traffic.routes?.[0];
 
 /** Forgets the previous service's routes if the selection has changed, and fetches the new ones. */
 function followSelection() {
@@ -39,20 +39,20 @@ async function pollTraffic() {
 /** Returns a cluster's part of the shown route: its state, a short label, a cause and its zones. */
 function trafficOf(cluster) {
   const route = shownRoute();
-  const part = route?.clusters.find((one) => one.cluster === cluster);
+  const part = route?.clusters.find((candidate) => candidate.cluster === cluster);
   if (!part) return { state: "", text: route ? "no endpoints" : "", zones: [], message: "" };
   const state = part.fallback && part.state !== "active" ? "fallback" : part.state;
   const reason = EXCLUSIONS[part.reason] ?? part.reason.replaceAll("_", " ");
-  const found = { state, text: state, zones: part.zones, message: part.message };
-  if (state === "excluded") return { ...found, cause: reason };
-  if (state === "standby" && part.reason !== "not_needed") return { ...found, text: part.ready ? "unusable" : "none ready", zones: [] };
+  const shown = { state, text: state, zones: part.zones, message: part.message };
+  if (state === "excluded") return { ...shown, cause: reason };
+  if (state === "standby" && part.reason !== "not_needed") return { ...shown, text: part.ready ? "unusable" : "none ready", zones: [] };
   const lastResort = state === "active" && route.outcome === "last_resort" && route.causes[cluster] === part.reason;
-  return lastResort ? { ...found, text: "last resort", cause: reason } : found;
+  return lastResort ? { ...shown, text: "last resort", cause: reason } : shown;
 }
 
 /** Describes a cluster's traffic for the table, naming the zones that differ from the cluster. */
 function trafficText({ state, text, cause, zones }) {
-  return [cause ? `${text}: ${cause}` : text || "–", ...zones.filter((one) => one.state !== state).map((one) => `${one.zone} ${one.state}`)].join("; ");
+  return [cause ? `${text}: ${cause}` : text || "–", ...zones.filter((zone) => zone.state !== state).map((zone) => `${zone.zone} ${zone.state}`)].join("; ");
 }
 
 /** Shortens zone names to the part that differs, such as a, b and c. */
@@ -71,10 +71,10 @@ function drawTrafficLabel(label, { state, text, zones, message }) {
   label.replaceChildren();
   draw(draw(label, "tspan", { class: state }, text), "title", {}, message);
   if (zones.length) draw(label, "tspan", {}, zones.length > 1 ? ", zones" : ", zone");
-  const labels = zoneLabels(zones.map((one) => one.zone));
-  zones.slice(0, MAX_MAP_ZONES).forEach((one, number) => {
-    const zone = draw(label, "tspan", { class: `zone ${one.state}`, dx: 5 }, labels[number]);
-    draw(zone, "title", {}, `Zone ${one.zone}: ${one.state}`);
+  const labels = zoneLabels(zones.map((zone) => zone.zone));
+  zones.slice(0, MAX_MAP_ZONES).forEach((entry, number) => {
+    const zone = draw(label, "tspan", { class: `zone ${entry.state}`, dx: 5 }, labels[number]);
+    draw(zone, "title", {}, `Zone ${entry.zone}: ${entry.state}`);
   });
   if (zones.length > MAX_MAP_ZONES) draw(label, "tspan", { dx: 5 }, `+${zones.length - MAX_MAP_ZONES}`);
 }
@@ -103,10 +103,10 @@ function showTraffic() {
   $("route").className = route?.fault || traffic.error ? "bad" : "";
   $("explain").hidden = !traffic.name;
   outputs.hidden = routes.length < 2;
-  const key = routes.map((one) => one.title).join();
+  const key = routes.map((candidate) => candidate.title).join();
   if (routes.length && outputs.dataset.key !== key) {
     outputs.dataset.key = key;
-    outputs.replaceChildren(...routes.map((one) => make("option", { value: one.output, selected: one === route }, one.title)));
+    outputs.replaceChildren(...routes.map((candidate) => make("option", { value: candidate.output, selected: candidate === route }, candidate.title)));
   }
   if (known.status && !known.failed) showClusters();
 }

@@ -65,21 +65,23 @@ def gaps(policies: Sequence[Policy], pods: PodIndex, ports: Sequence[ServicePort
 
 def _split_off_portless(blocked: frozenset[Blocked]) -> tuple[frozenset[Blocked], ...]:
     """Keep a Service without ports from removing the ports from the other services' rule."""
-    portless = frozenset(one for one in blocked if one.endpoints[0].port.number == ALL_PORTS)
+    portless = frozenset(
+        access for access in blocked if access.endpoints[0].port.number == ALL_PORTS
+    )
     return blocked - portless, portless
 
 
-def _without_repeats(found: list[Gap]) -> Iterator[Gap]:
+def _without_repeats(all_gaps: list[Gap]) -> Iterator[Gap]:
     """Remove from the uncertain gaps what the certain ones already contain."""
-    certain = [gap for gap in found if gap.certain]
+    certain = [gap for gap in all_gaps if gap.certain]
     yield from certain
-    for gap in (gap for gap in found if not gap.certain):
+    for gap in (gap for gap in all_gaps if not gap.certain):
         repeated = set[Blocked]().union(*(gap.blocked & other.blocked for other in certain))
         yield gap._replace(blocked=gap.blocked - repeated)
-        for one in repeated:
-            known = (other.clients for other in certain if one in other.blocked)
+        for access in repeated:
+            known = (other.clients for other in certain if access in other.blocked)
             if clients := gap.clients.difference(*known):
-                yield gap._replace(clients=clients, blocked=frozenset([one]))
+                yield gap._replace(clients=clients, blocked=frozenset([access]))
 
 
 class _Evaluator:
@@ -98,7 +100,7 @@ class _Evaluator:
             for local in port.local:
                 by_pod = self._served.setdefault((port.version, local.port), {})
                 by_pod.setdefault(local.pod, []).append((port, local))
-        self._remote = sorted({one.address for port in ports for one in port.remote})
+        self._remote = sorted({endpoint.address for port in ports for endpoint in port.remote})
         self._leads_out = cache(self._has_remote_address)
         self._sources = cache(self._admitting)
         self._admitted = cache(self._admitted_by)
@@ -121,7 +123,7 @@ class _Evaluator:
                 version: frozenset(pod for pod in pods if _may_use(pod, version))
                 for version in (4, 6)
             }
-            found = []
+            all_gaps = []
             for policy in policies:
                 for rule in policy.egress or ():
                     for (version, ingress), certain, blocked in self._cut_off(rule, outward):
@@ -129,8 +131,8 @@ class _Evaluator:
                         if ingress is not None:
                             clients &= self._admitted(version, ingress)
                         if clients:
-                            found.append(Gap(policy.name, certain, clients, blocked))
-            yield from _without_repeats(found)
+                            all_gaps.append(Gap(policy.name, certain, clients, blocked))
+            yield from _without_repeats(all_gaps)
 
     def _has_remote_address(self, block: IpBlock) -> bool:
         return any(map(block.has, block.cidr.among(self._remote)))
@@ -158,11 +160,11 @@ class _Evaluator:
         known, guessed = (defaultdict[_Sources, set[Blocked]](set) for _ in range(2))
         for port, local in self._reached(rule):
             if blocked := self._missing(port, outward):
-                found = guessed if local.pod and local.pod.extends else known
-                found[port.version, self._sources(local.pod, local.port)].add(blocked)
+                blocked_by_sources = guessed if local.pod and local.pod.extends else known
+                blocked_by_sources[port.version, self._sources(local.pod, local.port)].add(blocked)
         return [
-            *((sources, True, frozenset(some)) for sources, some in known.items()),
-            *((key, False, frozenset(some - known[key])) for key, some in guessed.items()),
+            *((sources, True, frozenset(accesses)) for sources, accesses in known.items()),
+            *((key, False, frozenset(accesses - known[key])) for key, accesses in guessed.items()),
         ]
 
     def _reached(self, rule: Rule) -> Iterator[_Endpoint]:
@@ -178,16 +180,18 @@ class _Evaluator:
 
     def _unreachable(self, port: ServicePort, outward: _Rules) -> Blocked | None:
         missing = []
-        for one in port.remote:
-            for rule in self._leaving(outward, one.port):
-                if rule.has_remote(one.address):
+        for endpoint in port.remote:
+            for rule in self._leaving(outward, endpoint.port):
+                if rule.has_remote(endpoint.address):
                     break
             else:
-                missing.append(one)
+                missing.append(endpoint)
         if not missing:
             return None
-        clusters = frozenset(one.cluster for one in missing)
-        return Blocked(port.service, tuple(missing), clusters, any(one.in_use for one in missing))
+        clusters = frozenset(endpoint.cluster for endpoint in missing)
+        return Blocked(
+            port.service, tuple(missing), clusters, any(endpoint.in_use for endpoint in missing)
+        )
 
     def _admitting(self, pod: Pod | None, port: Port) -> _Rules | None:
         """Return the ingress rules for a local pod's port; None if no policy restricts ingress."""

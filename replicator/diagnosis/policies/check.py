@@ -45,7 +45,7 @@ def check(
     exported endpoint, and is read only if a policy restricts ingress. A malformed object raises
     ValueError, LookupError or TypeError.
     """
-    policies = [policy_of(one) for one in read("networkpolicies")]
+    policies = [policy_of(manifest) for manifest in read("networkpolicies")]
     report = PolicyReport(
         cluster,
         restricts_egress=any(policy.egress is not None for policy in policies),
@@ -55,41 +55,54 @@ def check(
         Published(origin, service, numeric_key(address))
         for origin, service, address in (published if report.restricts_ingress else ())
     ]
-    exported = sorted({one.service for one in endpoints if one.cluster == cluster})
+    exported = sorted({endpoint.service for endpoint in endpoints if endpoint.cluster == cluster})
     if not report.restricts_egress and not exported:
         return report
     slices = list(filter(None, map(slice_of, read("endpointslices"))))
-    remote = [one for one in slices if report.restricts_egress and one.cluster not in {"", cluster}]
-    if not exported and not any(scope is None or (s.service, s.cluster) in scope for s in remote):
+    remote = [
+        endpoint_slice
+        for endpoint_slice in slices
+        if report.restricts_egress and endpoint_slice.cluster not in {"", cluster}
+    ]
+    if not exported and not any(
+        scope is None or (endpoint_slice.service, endpoint_slice.cluster) in scope
+        for endpoint_slice in remote
+    ):
         return report
     pods = list(filter(None, map(pod_of, read("pods"))))
     services = dict(map(service_of, read("services")))
-    has_imports = any(one.of_import for one in remote)
+    has_imports = any(endpoint_slice.of_import for endpoint_slice in remote)
     imports = dict(map(service_of, read("serviceimports"))) if has_imports else {}
     destinations = Destinations(cluster, pods, services, imports)
     ports = list(destinations.ports(slices)) if remote else []
-    pods += {one.pod for port in ports for one in port.local if one.pod and not one.pod.name}
+    pods += {
+        server.pod for port in ports for server in port.local if server.pod and not server.pod.name
+    }
     index = PodIndex(pods, _namespaces(read, policies, {pod.namespace for pod in pods}))
-    if found := gaps(policies, index, ports if scope is None else list(_within(scope, ports))):
-        addresses = ((one.cluster, one.address) for port in ports for one in port.remote)
+    if policy_gaps := gaps(
+        policies, index, ports if scope is None else list(_within(scope, ports))
+    ):
+        addresses = (
+            (endpoint.cluster, endpoint.address) for port in ports for endpoint in port.remote
+        )
         writer = RuleWriter(addresses, networks, index)
-        report = report._replace(blocking=_rows(found, policies, index, writer))
+        report = report._replace(blocking=_rows(policy_gaps, policies, index, writer))
     if not exported:
         return report
-    others = [one for one in endpoints if one.cluster != cluster]
+    others = [endpoint for endpoint in endpoints if endpoint.cluster != cluster]
     ingress = IngressCheck(policies, index, others, networks, behind_node_ports=behind_node_ports)
     closed = ingress.closed(destinations.servers(exported, slices), destinations)
     return report._replace(closed=tuple(closed))
 
 
 def _rows(
-    found: Iterable[Gap], policies: Iterable[Policy], index: PodIndex, writer: RuleWriter
+    policy_gaps: Iterable[Gap], policies: Iterable[Policy], index: PodIndex, writer: RuleWriter
 ) -> tuple[BlockingPolicy, ...]:
     """Describe each gap with its fix, the most harmful first."""
     by_name = {policy.name: policy for policy in policies}
     describe = cache(lambda blocked: _describe(blocked, writer))
     rows = []
-    for name, certain, clients, blocked in found:
+    for name, certain, clients, blocked in policy_gaps:
         policy = by_name[name]
         row = BlockingPolicy(name, pod_names(clients), len(clients), *describe(blocked))
         selector, others = narrowed(policy, clients, index, {})
@@ -108,13 +121,15 @@ def _namespaces(
     """Return the labels of each namespace. Most policies select namespaces only by name."""
     if all(policy.namespace_labels() <= {NAME_LABEL} for policy in policies):
         return {name: {NAME_LABEL: name} for name in names}
-    metadata = (one["metadata"] for one in read("namespaces"))
-    return {one["name"]: one.get("labels") or {} for one in metadata}
+    metadata = (manifest["metadata"] for manifest in read("namespaces"))
+    return {namespace["name"]: namespace.get("labels") or {} for namespace in metadata}
 
 
 def _within(scope: Scope, ports: Iterable[ServicePort]) -> Iterable[ServicePort]:
     for port in ports:
-        if remote := [one for one in port.remote if (port.service, one.cluster) in scope]:
+        if remote := [
+            endpoint for endpoint in port.remote if (port.service, endpoint.cluster) in scope
+        ]:
             yield replace(port, remote=remote)
 
 
@@ -123,8 +138,8 @@ def _describe(
 ) -> tuple[_Names, _Names, _Names, Json]:
     """Summarise blocked endpoints: services, failing services, clusters, and the rule to add."""
     return (
-        tuple(names_in_turns({one.service for one in blocked})),
-        tuple(names_in_turns({one.service for one in blocked if one.in_use})),
-        tuple(sorted({cluster for one in blocked for cluster in one.clusters})),
+        tuple(names_in_turns({access.service for access in blocked})),
+        tuple(names_in_turns({access.service for access in blocked if access.in_use})),
+        tuple(sorted({cluster for access in blocked for cluster in access.clusters})),
         writer.rule(blocked),
     )

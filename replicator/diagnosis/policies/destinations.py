@@ -140,39 +140,44 @@ class Destinations:
         are.
         """
         by_service = defaultdict[str, list[Slice]](list)
-        for one in slices:
-            by_service[one.service].append(one)
-        for service, found in by_service.items():
+        for endpoint_slice in slices:
+            by_service[endpoint_slice.service].append(endpoint_slice)
+        for service, service_slices in by_service.items():
             ports: dict[tuple[str, str, int], ServicePort] = {}
-            for one in found:
-                if self._is_local(one) or not self._may_be_used(one):
+            for endpoint_slice in service_slices:
+                if self._is_local(endpoint_slice) or not self._may_be_used(endpoint_slice):
                     continue
-                for name, protocol, number in one.ports:
+                for name, protocol, number in endpoint_slice.ports:
                     port = ports.setdefault(
-                        (name, protocol, one.version), ServicePort(service, one.version)
+                        (name, protocol, endpoint_slice.version),
+                        ServicePort(service, endpoint_slice.version),
                     )
                     to = Port(protocol, number)
                     port.remote.extend(
-                        Remote(one.cluster, address, to, ready)
-                        for address, ready in one.addresses.items()
+                        Remote(endpoint_slice.cluster, address, to, ready)
+                        for address, ready in endpoint_slice.addresses.items()
                     )
             for (name, protocol, _), port in ports.items():
                 if port.remote:
-                    port.local.extend(self._local(port, name, protocol, found))
+                    port.local.extend(self._local(port, name, protocol, service_slices))
                     port.local.extend([] if port.local else self._expected(port, name, protocol))
                     yield port
 
     def servers(self, exported: Iterable[str], slices: Iterable[Slice]) -> Iterator[ServicePort]:
         """Yield each port of the ``exported`` services, with its local endpoints."""
         by_service = defaultdict[str, list[Slice]](list)
-        for one in filter(self._is_local, slices):
-            by_service[one.service].append(one)
+        for endpoint_slice in filter(self._is_local, slices):
+            by_service[endpoint_slice.service].append(endpoint_slice)
         for service in exported:
-            found = by_service[self._backend(service)]
-            keys = {(*entry[:2], one.version) for one in found for entry in one.ports}
+            service_slices = by_service[self._backend(service)]
+            keys = {
+                (*entry[:2], endpoint_slice.version)
+                for endpoint_slice in service_slices
+                for entry in endpoint_slice.ports
+            }
             for name, protocol, version in sorted(keys):
                 port = ServicePort(service, version)
-                port.local.extend(self._local(port, name, protocol, found))
+                port.local.extend(self._local(port, name, protocol, service_slices))
                 yield port
 
     def selector(self, service: str) -> Mapping[str, str]:
@@ -185,30 +190,36 @@ class Destinations:
         backend = f"{key.partition('/')[0]}/{service.annotations.get(BACKEND)}"
         return backend if backend in self._services and not service.selector else key
 
-    def _is_local(self, one: Slice) -> bool:
-        return one.cluster in {"", self._here}
+    def _is_local(self, endpoint_slice: Slice) -> bool:
+        return endpoint_slice.cluster in {"", self._here}
 
-    def _may_be_used(self, one: Slice) -> bool:
+    def _may_be_used(self, endpoint_slice: Slice) -> bool:
         """Whether the service's failover list permits the cluster of a remote slice."""
-        if FAILOVER in one.last_valid and (last := recorded_policy(one.last_valid, GLOBAL_DEFAULT)):
-            return last.failover.permits(one.cluster)
-        owner = (self._imports if one.of_import else self._services).get(one.service)
+        if FAILOVER in endpoint_slice.last_valid and (
+            last := recorded_policy(endpoint_slice.last_valid, GLOBAL_DEFAULT)
+        ):
+            return last.failover.permits(endpoint_slice.cluster)
+        owner = (self._imports if endpoint_slice.of_import else self._services).get(
+            endpoint_slice.service
+        )
         if owner is None or FAILOVER not in owner.annotations:
             return True
-        return read_policy(owner.annotations, GLOBAL_DEFAULT)[0].failover.permits(one.cluster)
+        return read_policy(owner.annotations, GLOBAL_DEFAULT)[0].failover.permits(
+            endpoint_slice.cluster
+        )
 
     def _local(
         self, port: ServicePort, name: str, protocol: str, slices: list[Slice]
     ) -> Iterator[Local]:
         numbers = (
-            (one, number)
-            for one in slices
-            if self._is_local(one) and one.version == port.version
-            for *key, number in one.ports
+            (endpoint_slice, number)
+            for endpoint_slice in slices
+            if self._is_local(endpoint_slice) and endpoint_slice.version == port.version
+            for *key, number in endpoint_slice.ports
             if key == [name, protocol]
         )
-        for one, number in numbers:
-            for address in one.addresses:
+        for endpoint_slice, number in numbers:
+            for address in endpoint_slice.addresses:
                 pod = self._pods.get(address)
                 named = pod.ports if pod else ()
                 names = frozenset(entry[0] for entry in named if entry[1:] == (protocol, number))
@@ -225,13 +236,15 @@ class Destinations:
         target = service.target_ports.get(name, name)
         numbers = {target} if isinstance(target, int) else set()
         if not numbers or not service.selector:  # Only a selector gives targetPort a meaning.
-            numbers.update(one.port.number for one in port.remote)
+            numbers.update(endpoint.port.number for endpoint in port.remote)
         names = frozenset([target if isinstance(target, str) else name])
         pod = Pod(namespace, "", service.selector)
-        unsure, found = replace(pod, extends=pod), []
+        unsure, expected = replace(pod, extends=pod), []
         any_name = isinstance(target, int) or not service.selector
         for number in sorted(numbers):
             any_number = number != target and number in NODE_PORTS
-            found.append(Local(pod, None, Port(protocol, number, names)))
-            found.append(Local(unsure, None, Port(protocol, number, names, any_name, any_number)))
-        return found
+            expected.append(Local(pod, None, Port(protocol, number, names)))
+            expected.append(
+                Local(unsure, None, Port(protocol, number, names, any_name, any_number))
+            )
+        return expected

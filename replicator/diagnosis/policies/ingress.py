@@ -61,25 +61,29 @@ class IngressCheck:
             for pod in () if policy.ingress is None else pods.selected(policy.selects):
                 self._isolating[pod].append(policy)
         self._addresses = defaultdict[_Source, list[Address]](list)
-        for cluster, _, address in sorted(remote, key=lambda one: one.address):
+        for cluster, _, address in sorted(remote, key=lambda endpoint: endpoint.address):
             self._addresses[cluster, address[0]].append(address)
-        self._exports = {(one.cluster, one.service) for one in remote}
-        self._writer = RuleWriter(((one.cluster, one.address) for one in remote), networks, pods)
+        self._exports = {(endpoint.cluster, endpoint.service) for endpoint in remote}
+        self._writer = RuleWriter(
+            ((endpoint.cluster, endpoint.address) for endpoint in remote), networks, pods
+        )
         self._admitted, self._rule = cache(self._sources_in), cache(self._rule_for)
 
     def closed(
         self, ports: Iterable[ServicePort], destinations: Destinations
     ) -> Iterator[ClosedService]:
         """Yield each service that remote clients cannot reach, with a policy that admits them."""
-        found = defaultdict[tuple[str, Policy], _Closed](_Closed)
+        closed_services = defaultdict[tuple[str, Policy], _Closed](_Closed)
         for served, pod, port, rules in self._restricted(ports):
             if verdict := self._refused(served, rules):
-                closed = found[served.service, next(iter(rules.values()), self._isolating[pod][0])]
+                closed = closed_services[
+                    served.service, next(iter(rules.values()), self._isolating[pod][0])
+                ]
                 closed.pods.add(pod)
                 closed.ports.add(Port(port.protocol, port.number))
                 closed.sources |= verdict.sources
                 closed.certain |= verdict.certain
-        for (service, policy), closed in found.items():
+        for (service, policy), closed in closed_services.items():
             yield self._row(service, policy, closed, destinations.selector(service))
 
     def _restricted(
@@ -89,14 +93,18 @@ class IngressCheck:
 
         A port that is closed even to local clients has none, unless the service has no open port.
         """
-        found = [
+        restrictions = [
             (served, pod, port, self._opening(pod, port))
             for served in ports
             for pod, _, port in served.local
             if pod is not None and pod in self._isolating
         ]
-        opened = {served.service for served, _, _, rules in found if rules}
-        return [one for one in found if one[-1] or one[0].service not in opened]
+        opened = {served.service for served, _, _, rules in restrictions if rules}
+        return [
+            restriction
+            for restriction in restrictions
+            if restriction[-1] or restriction[0].service not in opened
+        ]
 
     def _opening(self, pod: Pod, port: Port) -> dict[Rule, Policy]:
         return {
@@ -133,13 +141,15 @@ class IngressCheck:
         }
 
     def _rule_for(self, sources: frozenset[_Source], ports: frozenset[Port]) -> Json:
-        addresses = ((source[0], one) for source in sources for one in self._addresses[source])
+        addresses = (
+            (source[0], address) for source in sources for address in self._addresses[source]
+        )
         return self._writer.ingress_rule(addresses, ports)
 
     def _row(
         self, service: str, policy: Policy, closed: _Closed, labels: Mapping[str, str]
     ) -> ClosedService:
-        ports = [f"{one.number}/{one.protocol}" for one in sorted(closed.ports) if one.number]
+        ports = [f"{port.number}/{port.protocol}" for port in sorted(closed.ports) if port.number]
         clusters = sorted({cluster for cluster, _ in closed.sources})
         row = ClosedService(policy.name, service, tuple(ports), tuple(clusters), closed.certain)
         if self._behind_node_ports or not clusters or not ports:

@@ -24,14 +24,14 @@ _KINDS = {
 
 def other_kinds(get: Callable[[str], Json]) -> tuple[str, ...]:
     """Return their names as kubectl takes them. ``get`` reads a path of API discovery."""
-    found: set[str] = set()
+    kind_names: set[str] = set()
     for group in get("/apis")["groups"]:
         kinds = set(_KINDS.get(group["name"], ()))
         for version in group["versions"] if kinds else ():
             try:
                 resources = get(f"/apis/{version['groupVersion']}")["resources"]
-                served = kinds.intersection(one["name"] for one in resources)
+                served = kinds.intersection(resource["name"] for resource in resources)
             except UnreachableError:  # Policies still apply while an aggregated API is down.
                 served = kinds
-            found.update(f"{kind}.{group['name']}" for kind in served)
-    return tuple(sorted(found))
+            kind_names.update(f"{kind}.{group['name']}" for kind in served)
+    return tuple(sorted(kind_names))

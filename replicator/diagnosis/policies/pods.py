@@ -46,7 +46,7 @@ def pod_of(manifest: Json) -> Pod | None:
         for port in container.get("ports") or ()
         if port.get("name")
     )
-    addresses = tuple(numeric_key(one["ip"]) for one in status.get("podIPs") or ())
+    addresses = tuple(numeric_key(pod_ip["ip"]) for pod_ip in status.get("podIPs") or ())
     labels = metadata.get("labels") or {}
     return Pod(metadata["namespace"], metadata["name"], labels, addresses, ports)
 
@@ -56,9 +56,9 @@ class _LabelIndex(Generic[_T]):
 
     def __init__(self, objects: Iterable[tuple[_T, Mapping[str, str]]]) -> None:
         self._by_label = defaultdict[str, dict[str, set[_T]]](dict)
-        for one, labels in objects:
+        for labelled, labels in objects:
             for key, value in labels.items():
-                self._by_label[key].setdefault(value, set()).add(one)
+                self._by_label[key].setdefault(value, set()).add(labelled)
 
     def select(
         self, selector: Selector, among: frozenset[_T], unsure: frozenset[_T] = frozenset()

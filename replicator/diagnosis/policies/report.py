@@ -194,8 +194,8 @@ class PolicyReport(NamedTuple):
         # A policy that already fails connections precedes those that only could.
         rows.sort(key=lambda row: not (isinstance(row, BlockingPolicy) and row.failing))
         shown = rows if complete else rows[:_MAX_DESCRIBED]
-        yield from (one.finding() for one in shown)
-        if rest := list(dict.fromkeys(one.policy for one in rows[len(shown) :])):
+        yield from (row.finding() for row in shown)
+        if rest := list(dict.fromkeys(row.policy for row in rows[len(shown) :])):
             message = f"more NetworkPolicies block remote endpoints: {listed(rest, _MAX_NAMES)}"
             cure = "add -o wide or -o json for their rules"
             yield Finding("network_policy_blocks", message, cure, key="more policies")

@@ -74,7 +74,9 @@ class IpBlock(NamedTuple):
         """Whether the block contains an address."""
         if not self.cidr.has(address):
             return False
-        return not self.exceptions or not any(one.has(address) for one in self.exceptions)
+        return not self.exceptions or not any(
+            exception.has(address) for exception in self.exceptions
+        )
 
 
 class PortRange(NamedTuple):
@@ -124,12 +126,12 @@ class Rule(NamedTuple):
 
     def has_port(self, port: Port) -> bool:
         """Whether the rule matches a destination port."""
-        return not self.ports or any(one.has(port) for one in self.ports)
+        return not self.ports or any(allowed.has(port) for allowed in self.ports)
 
     def has_remote_port(self, port: Port) -> bool:
         """Whether the rule matches a remote port. A Service without ports may use any number."""
         if port.number == ALL_PORTS and self.ports:
-            return any(not one.name and not one.is_dns for one in self.ports)
+            return any(not allowed.name and not allowed.is_dns for allowed in self.ports)
         return self.has_port(port)
 
     def has_remote(self, address: Address) -> bool:
@@ -150,15 +152,20 @@ class Policy(NamedTuple):
         """Return the keys of the namespace labels that the rules look at."""
         rules = (*(self.ingress or ()), *(self.egress or ()))
         selectors = (peer.namespaces for rule in rules for peer in rule.pods)
-        return {one.key for found in selectors if not isinstance(found, str) for one in found}
+        return {
+            requirement.key
+            for selector in selectors
+            if not isinstance(selector, str)
+            for requirement in selector
+        }
 
 
 def policy_of(manifest: Json) -> Policy:
     """Parse a NetworkPolicy. Raises ValueError, LookupError or TypeError if it is malformed."""
     namespace, spec = manifest["metadata"]["namespace"], manifest.get("spec") or {}
     types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
-    ingress = tuple(_rule(one, "from", namespace) for one in spec.get("ingress") or ())
-    egress = tuple(_rule(one, "to", namespace) for one in spec.get("egress") or ())
+    ingress = tuple(_rule(rule, "from", namespace) for rule in spec.get("ingress") or ())
+    egress = tuple(_rule(rule, "to", namespace) for rule in spec.get("egress") or ())
     return Policy(
         f"{namespace}/{manifest['metadata']['name']}",
         PodPeer(namespace, _selector(spec.get("podSelector") or {})),
@@ -199,9 +206,11 @@ def _port_range(entry: Json) -> PortRange:
 
 def _selector(selector: Json) -> Selector:
     labels = (selector.get("matchLabels") or {}).items()
-    found = [Requirement(key, frozenset([value])) for key, value in labels]
-    for one in selector.get("matchExpressions") or ():
-        operator = one["operator"]
-        values = frozenset(one["values"]) if operator in {"In", "NotIn"} else None
-        found.append(Requirement(one["key"], values, operator in {"NotIn", "DoesNotExist"}))
-    return frozenset(found)
+    requirements = [Requirement(key, frozenset([value])) for key, value in labels]
+    for expression in selector.get("matchExpressions") or ():
+        operator = expression["operator"]
+        values = frozenset(expression["values"]) if operator in {"In", "NotIn"} else None
+        requirements.append(
+            Requirement(expression["key"], values, operator in {"NotIn", "DoesNotExist"})
+        )
+    return frozenset(requirements)

@@ -55,8 +55,8 @@ class RuleWriter:
 
     def _ranges_and_ports(self, blocked: Blocked) -> tuple[set[IpRange], set[Port]]:
         endpoints = blocked.endpoints
-        ranges = {self._range_around(one.cluster, one.address) for one in endpoints}
-        return ranges, {one.port for one in endpoints}
+        ranges = {self._range_around(endpoint.cluster, endpoint.address) for endpoint in endpoints}
+        return ranges, {endpoint.port for endpoint in endpoints}
 
     def _range_around(self, cluster: str, address: Address) -> IpRange:
         """Return the CIDR to allow for a remote address: one from ``networks``, or an estimate.
@@ -68,9 +68,9 @@ class RuleWriter:
                 return declared
         version, number = address
         bits = self._bits(cluster, version, number >> _WIDEST[version])
-        while self._is_local(found := _around(address, bits)) and bits:
+        while self._is_local(around := _around(address, bits)) and bits:
             bits -= 1
-        return found
+        return around
 
     def _common_bits(self, cluster: str, version: int, prefix: int) -> int:
         numbers = self._neighbours[cluster, version, prefix]
@@ -95,7 +95,9 @@ def _around(address: Address, host_bits: int) -> IpRange:
 def _outermost(ranges: Iterable[IpRange]) -> Iterator[str]:
     """Yield the CIDRs that no other one contains."""
     end: Address = (0, 0)
-    for (version, first), last in sorted(ranges, key=lambda one: (one.first, -one.last[1])):
+    for (version, first), last in sorted(
+        ranges, key=lambda ip_range: (ip_range.first, -ip_range.last[1])
+    ):
         if last > end:
             end, host_bits = last, (last[1] - first).bit_length()
             if version == _IPV4:

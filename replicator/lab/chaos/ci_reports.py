@@ -46,7 +46,7 @@ def sarif(report: Report) -> Report:
     used = sorted({row["kind"] for row in report["faults"]})
     rules = [{"id": kind, "shortDescription": {"text": Kind(kind).description}} for kind in used]
     driver = {"name": "replicator chaos", "version": __version__, "rules": rules}
-    results = [one for row in report["faults"] for one in _results(row, report["script"])]
+    results = [result for row in report["faults"] for result in _results(row, report["script"])]
     run = {
         "tool": {"driver": driver},
         "invocations": [{"executionSuccessful": not report["not_begun"]}],

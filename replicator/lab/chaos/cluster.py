@@ -72,9 +72,9 @@ class Cluster:
                 self._agent = self._search.result()
             self._search = None
         with contextlib.suppress(ReplicatorError):
-            found = await asyncio.to_thread(self._agent.status)
-            if found["agent"].get("role") != "standby":
-                return found
+            agent_status = await asyncio.to_thread(self._agent.status)
+            if agent_status["agent"].get("role") != "standby":
+                return agent_status
         self._search = asyncio.create_task(asyncio.to_thread(self._reach))
         return None
 
@@ -159,7 +159,7 @@ class Cluster:
         assert self._session is not None  # noqa: S101 - open
         try:
             async with self._session.request(method, f"http://localhost{path}", json=body) as said:
-                found: dict[str, Any] = await said.json()
-                return found if said.ok else None
+                answer: dict[str, Any] = await said.json()
+                return answer if said.ok else None
         except (aiohttp.ClientError, TimeoutError, ValueError):
             return None

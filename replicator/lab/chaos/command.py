@@ -112,26 +112,26 @@ def chaos(
         _make_directory(report)  # Fail before the long run starts.
     results = asyncio.run(_results(wanted, make, warn, report))
     name = DEFAULT.name if script is None else shown_name(script)
-    found = document(wanted, name, results, datetime.now(UTC), about)
+    results_document = document(wanted, name, results, datetime.now(UTC), about)
     if report is not None:
-        for ending, text in _files(found):
+        for ending, text in _files(results_document):
             (report / f"chaos.{ending}").write_text(text, encoding="utf-8")
-    _show(found, output)
+    _show(results_document, output)
 
 
-def _show(found: dict[str, Any], output: SummaryFormat) -> None:
+def _show(report: dict[str, Any], output: SummaryFormat) -> None:
     """Print the report. Raise :class:`CheckFailedError` if a limit was exceeded."""
     if output is SummaryFormat.JSON:
-        emit(found)
+        emit(report)
     else:
-        table(TITLES, rows(found), right=range(1, 6))
-        for row in found["faults"]:
+        table(TITLES, rows(report), right=range(1, 6))
+        for row in report["faults"]:
             for line in filter(None, (failover(row), outages(row), *row["broken"])):
                 say(f"{row['fault']}: {line}")
-    if not found["passed"]:
-        failed = sum(not row["passed"] for row in found["faults"])
-        left = len(found["not_begun"])
-        message = f"{failed} of {len(found['faults']) + left} faults exceeded a limit"
+    if not report["passed"]:
+        failed = sum(not row["passed"] for row in report["faults"])
+        left = len(report["not_begun"])
+        message = f"{failed} of {len(report['faults']) + left} faults exceeded a limit"
         raise CheckFailedError(f"{message}, {left} did not run" if left else message)
 
 

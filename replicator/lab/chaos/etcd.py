@@ -93,14 +93,16 @@ class Etcd(Members, Victims):
 
     async def _remove(self, region: str) -> None:
         members = (await self._admin_request(region, "cluster/member/list", {}))["members"]
-        (number,) = (one["ID"] for one in members if self.url(region) in one["peerURLs"])
+        (number,) = (member["ID"] for member in members if self.url(region) in member["peerURLs"])
         await self._admin_request(region, "cluster/member/remove", {"ID": number})
 
     async def _admin_request(
         self, region: str, what: str, body: Mapping[str, Any]
     ) -> dict[str, Any]:
         """Send a request to a member outside ``region``, with retries."""
-        other = next(one for one in self.regions if one not in {region, *self._lost})
+        other = next(
+            candidate for candidate in self.regions if candidate not in {region, *self._lost}
+        )
         for _ in range(_TRIES):
             answer = await self._request(other, what, body)
             if answer is not None:
@@ -127,7 +129,9 @@ class Etcd(Members, Victims):
         troubles = tuple(f"{region}: {what} are unavailable" for what in sorted(failing))
         others = None
         if shown is not None:
-            others = tuple(one for one in map(Element._make, shown) if one.region != region)
+            others = tuple(
+                element for element in map(Element._make, shown) if element.region != region
+            )
         return View(troubles, others, outages=failing)
 
     async def _write(self, region: str) -> None:
@@ -136,8 +140,8 @@ class Etcd(Members, Victims):
             await self.clock.sleep(_RETRY_SECONDS)
             began = self.clock.monotonic()
             begin = {**_range(f"/{region}/"), "keys_only": True, "serializable": True}
-            found = await self._key_request(region, STALE_READS, "range", begin)
-            if found is None:
+            stored = await self._key_request(region, STALE_READS, "range", begin)
+            if stored is None:
                 self._unanswered.setdefault((region, WRITES), began)
                 continue
             stated = (
@@ -146,7 +150,7 @@ class Etcd(Members, Victims):
             wanted = {(region, service, address) for service, all_ in stated for address in all_}
             changes = [
                 ("put" if name in wanted else "deleterange", {"key": text("/" + "/".join(name))})
-                for name in sorted(wanted ^ set(found))
+                for name in sorted(wanted ^ set(stored))
             ]
             if not changes:
                 self._unanswered.pop((region, WRITES), None)
@@ -164,7 +168,7 @@ class Etcd(Members, Victims):
             self._unanswered.setdefault((region, kind), began)
             return None
         self._unanswered.pop((region, kind), None)
-        keys = (b64decode(one["key"]).decode() for one in answer.get("kvs", ()))
+        keys = (b64decode(pair["key"]).decode() for pair in answer.get("kvs", ()))
         return [tuple(key.split("/")[1:]) for key in keys]
 
     async def _request(
@@ -177,7 +181,7 @@ class Etcd(Members, Victims):
                 aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(patience)) as session,
                 session.post(url, json=body) as answer,
             ):
-                found: dict[str, Any] = await answer.json()
-                return found if answer.ok else None
+                response_body: dict[str, Any] = await answer.json()
+                return response_body if answer.ok else None
         except (aiohttp.ClientError, TimeoutError):
             return None

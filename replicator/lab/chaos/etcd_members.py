@@ -67,7 +67,7 @@ class Members(World):
         del ports
         home, client = self.home(region), f"http://{self.address(region)}"
         slowest = 2 * max(one_way_ms(a, b) for a in self.regions for b in self.regions)
-        members = (f"{one}={self.url(one)}" for one in self.regions)
+        members = (f"{member}={self.url(member)}" for member in self.regions)
         return {
             "name": region,
             "data-dir": str(home / "state"),

@@ -47,19 +47,19 @@ class Target:
 
     def shown(self) -> tuple[Element, ...]:
         """Return all remote endpoints, whether or not they are ready."""
-        return tuple(element for one in self.slices() for element in _elements(one))
+        return tuple(element for written in self.slices() for element in _elements(written))
 
     def slices(self) -> list[dict[str, Any]]:
         """Return the EndpointSlices in the directory."""
-        found = {}
+        files = {}
         for path in sorted(self._folder.glob("*/*.yaml")):
             with contextlib.suppress(FileNotFoundError):  # replaced or deleted concurrently
                 stat = path.stat()
                 mark = stat.st_ino, stat.st_mtime_ns
                 known = self._known.get(path)
-                found[path] = known if known and known[0] == mark else (mark, _load(path))
-        self._known = found
-        return [one for _, one in found.values() if one["kind"] == "EndpointSlice"]
+                files[path] = known if known and known[0] == mark else (mark, _load(path))
+        self._known = files
+        return [written for _, written in files.values() if written["kind"] == "EndpointSlice"]
 
 
 def _load(path: Path) -> dict[str, Any]:

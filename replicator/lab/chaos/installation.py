@@ -44,8 +44,10 @@ _KEPT = "agent state is on a persistent volume"
 
 def unsupported(clusters: Iterable[Cluster]) -> dict[Kind, str]:
     """Return the faults that cannot be injected into these clusters, with the reason."""
-    found = dict.fromkeys(set(Kind) - _SUPPORTED, _OTHER_MEANS) | {Kind.REGION_LOST: _FORGOTTEN}
-    return found | ({Kind.STATE_LOST: _KEPT} if any(one.keeps_state for one in clusters) else {})
+    reasons = dict.fromkeys(set(Kind) - _SUPPORTED, _OTHER_MEANS) | {Kind.REGION_LOST: _FORGOTTEN}
+    return reasons | (
+        {Kind.STATE_LOST: _KEPT} if any(cluster.keeps_state for cluster in clusters) else {}
+    )
 
 
 def objects(regions: Sequence[str], here: str) -> Iterator[dict[str, Any]]:
@@ -76,7 +78,7 @@ def shown(slices: Iterable[Mapping[str, Any]]) -> tuple[Element, ...]:
     return tuple(
         Element(labels[LABEL_SOURCE_CLUSTER], service, address)
         for labels, endpoints in (
-            (one["metadata"]["labels"], one.get("endpoints") or ()) for one in slices
+            (manifest["metadata"]["labels"], manifest.get("endpoints") or ()) for manifest in slices
         )
         for service, of, _ in [labels.get(LABEL_PROXIED, "").partition("-of-")]
         if of
@@ -97,7 +99,9 @@ class Installation:
         self._services = script.services
         self._folder = folder
         self._clock = clock
-        self._wanted: dict[str, dict[str, Sequence[str]]] = {one: {} for one in self._clusters}
+        self._wanted: dict[str, dict[str, Sequence[str]]] = {
+            region: {} for region in self._clusters
+        }
         self._writers: list[asyncio.Task[None]] = []
         self._since = ""
 
@@ -115,9 +119,9 @@ class Installation:
             writer.cancel()
         await asyncio.gather(*self._writers, return_exceptions=True)
         await asyncio.gather(
-            *(asyncio.to_thread(self._remove, one) for one in self._clusters.values())
+            *(asyncio.to_thread(self._remove, cluster) for cluster in self._clusters.values())
         )
-        await asyncio.gather(*(one.close() for one in self._clusters.values()))
+        await asyncio.gather(*(cluster.close() for cluster in self._clusters.values()))
 
     @staticmethod
     def _remove(cluster: Cluster) -> None:
@@ -164,8 +168,16 @@ class Installation:
         if status is None:
             troubles.append(f"{region} does not respond")
         else:
-            found = (one for one in findings_of(as_status(status)) if not one.has(Trait.LASTING))
-            troubles += [f"{region}: {one.message}" for one in found if not one.is_about_workload]
+            findings = (
+                finding
+                for finding in findings_of(as_status(status))
+                if not finding.has(Trait.LASTING)
+            )
+            troubles += [
+                f"{region}: {finding.message}"
+                for finding in findings
+                if not finding.is_about_workload
+            ]
         return View(tuple(troubles), None if slices is None else shown(slices["items"]))
 
     def state(self, region: str, service: str, addresses: Sequence[str]) -> None:
@@ -184,10 +196,10 @@ class Installation:
         """Update a slice. Its resourceVersion stops a delayed write from undoing a later one."""
         cluster, wanted = self._clusters[region], endpoint_slice(name, addresses)
         path = f"{_SLICES}/{wanted['metadata']['name']}"
-        found = await cluster.ask("GET", path)
-        if found is None:
+        stored = await cluster.ask("GET", path)
+        if stored is None:
             return False
-        body = {**found, "endpoints": wanted["endpoints"]}
+        body = {**stored, "endpoints": wanted["endpoints"]}
         return await cluster.ask("PUT", path, body) is not None
 
     def broken(self, fault: Fault) -> AbstractAsyncContextManager[None]:

@@ -81,8 +81,8 @@ class Ledger:
 
     def source(self, region: str) -> Mapping[str, tuple[str, ...]]:
         """Return the addresses that a region publishes, by service."""
-        found = self._sources.items()
-        return {service: tuple(stated) for (home, service), stated in found if home == region}
+        sources = self._sources.items()
+        return {service: tuple(stated) for (home, service), stated in sources if home == region}
 
     def change(self, region: str, now: float) -> str:
         """Replace the oldest endpoint of one service, and return that service."""
@@ -100,7 +100,7 @@ class Ledger:
         """Permanently remove a region's endpoints and observations."""
         for element in [element for element in self._since if element.region == region]:
             self._withdraw(element, now)
-        self._sources = {key: one for key, one in self._sources.items() if key[0] != region}
+        self._sources = {key: stated for key, stated in self._sources.items() if key[0] != region}
         self._shown.pop(region, None)
 
     def look(self, region: str, shown: Iterable[Element]) -> None:
@@ -108,10 +108,10 @@ class Ledger:
         counts = Counter(shown)
         now, before = set(counts), self._shown.get(region, set())
         seen_removed, tally = self._seen_removed[region], self._tally
-        tally.doubled.update((region, one) for one, count in counts.items() if count > 1)
-        tally.lost.update((region, one) for one in before - now if one in self._since)
-        tally.resurrected.update((region, one) for one in now & seen_removed)
-        seen_removed.update(one for one in before - now if one in self._gone)
+        tally.doubled.update((region, element) for element, count in counts.items() if count > 1)
+        tally.lost.update((region, element) for element in before - now if element in self._since)
+        tally.resurrected.update((region, element) for element in now & seen_removed)
+        seen_removed.update(element for element in before - now if element in self._gone)
         self._shown[region] = now
 
     def hear(self, region: str, changes: Iterable[Change]) -> None:
@@ -129,17 +129,19 @@ class Ledger:
         """Return the changes made by ``until`` that have not reached every region."""
         late = Tally()
         for region, shown in self._shown.items():
-            for one, since in self._since.items():
-                if since <= until and one.region != region and one not in shown:
-                    late.lost.add((region, one))
+            for element, since in self._since.items():
+                if since <= until and element.region != region and element not in shown:
+                    late.lost.add((region, element))
             late.resurrected.update(
-                (region, one) for one in shown if self._gone.get(one, until + 1) <= until
+                (region, element)
+                for element in shown
+                if self._gone.get(element, until + 1) <= until
             )
         return late
 
     def take(self, late: Tally) -> Tally:
         """Return the errors since the last call, plus the overdue changes in ``late``."""
-        found, self._tally = self._tally, Tally()
-        found.lost |= late.lost
-        found.resurrected |= late.resurrected
-        return found
+        tally, self._tally = self._tally, Tally()
+        tally.lost |= late.lost
+        tally.resurrected |= late.resurrected
+        return tally

@@ -100,7 +100,9 @@ def _timeline(row: Report, longest: float) -> Iterator[str]:
     for (begin, phase), (end, _) in pairwise(ends):
         yield bar(phase, begin, end, 0, 16)
     yield bar("broken", 0.0, row["ended"], 18, 4)
-    step = next((one for one in _STEPS if longest / one <= _MAX_TICKS), _STEPS[-1])
+    step = next(
+        (candidate for candidate in _STEPS if longest / candidate <= _MAX_TICKS), _STEPS[-1]
+    )
     for second in range(0, int(longest), step):
         left = second / longest * _WIDTH
         yield f'<line class="tick" x1="{left:.1f}" x2="{left:.1f}" y1="22" y2="28"/>'

@@ -75,7 +75,8 @@ def _seconds(value: float | None) -> str:
 def outages(row: dict[str, Any]) -> str:
     """Describe the operations that were unavailable during a fault; empty if none."""
     return "; ".join(
-        f"{one['region']} had no {one['what']} for {one['seconds']:.1f} s" for one in row["outages"]
+        f"{outage['region']} had no {outage['what']} for {outage['seconds']:.1f} s"
+        for outage in row["outages"]
     )
 
 
@@ -88,7 +89,7 @@ def failover(row: dict[str, Any]) -> str:
     return f"traffic left {row['region']} after {left:.1f} s{returned}"
 
 
-def rows(found: dict[str, Any]) -> list[tuple[str, ...]]:
+def rows(report: dict[str, Any]) -> list[tuple[str, ...]]:
     """Return a report's table rows, in the column order of :data:`TITLES`."""
     return [
         (
@@ -98,5 +99,5 @@ def rows(found: dict[str, Any]) -> list[tuple[str, ...]]:
             *(str(row[name]) for name in COUNTS),
             "passed" if row["passed"] else "failed",
         )
-        for row in found["faults"]
+        for row in report["faults"]
     ]

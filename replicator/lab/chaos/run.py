@@ -137,9 +137,9 @@ class Run:
             if view.shown is not None:
                 self._ledger.look(region, view.shown)
         late = self._late = self._ledger.behind(self._clock.monotonic() - _LATE_SECONDS)
-        for what, found in (("lacks", late.lost), ("still shows", late.resurrected)):
-            if found:
-                region, element = min(found)
+        for what, elements in (("lacks", late.lost), ("still shows", late.resurrected)):
+            if elements:
+                region, element = min(elements)
                 troubles.append(f"{region} {what} {element}")
         return troubles
 

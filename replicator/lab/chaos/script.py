@@ -162,9 +162,9 @@ class Script(Section):
 
     def placed(self, lines: tuple[int, ...]) -> Self:
         """Return a copy with these line numbers."""
-        found = self.model_copy()
-        found._lines = lines  # noqa: SLF001 - of this class
-        return found
+        copied = self.model_copy()
+        copied._lines = lines  # noqa: SLF001 - of this class
+        return copied
 
 
 _KEYS = (
@@ -191,8 +191,8 @@ def parse(data: bytes, name: str, clusters: Sequence[str] = ()) -> Script:
     except ValidationError as error:
         mistakes = faults_of(error, _KEYS)
     if mistakes:
-        found = sorted((*document.where(place), what) for place, what in mistakes)
-        raise ConfigError("\n".join(f"{where}: {what}" for _, where, what in found))
+        located = sorted((*document.where(place), what) for place, what in mistakes)
+        raise ConfigError("\n".join(f"{where}: {what}" for _, where, what in located))
     places = (("faults", number) for number in range(len(script.faults)))
     return script.placed(tuple(document.lines[place] for place in places))
 

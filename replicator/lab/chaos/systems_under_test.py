@@ -61,7 +61,7 @@ def started_here(file: str | None, choice: Choice) -> tuple[Script, Make]:
     if choice is Choice.AGENTS:
         return script, Victims
     # etcd stores endpoints but does not route traffic.
-    faults = tuple(one.model_copy(update={"traffic": Traffic.ANY}) for one in script.faults)
+    faults = tuple(fault.model_copy(update={"traffic": Traffic.ANY}) for fault in script.faults)
     return _supported(script.model_copy(update={"faults": faults}), UNSUPPORTED), Etcd
 
 
@@ -75,7 +75,9 @@ def installed(file: str | None, contexts: Sequence[str], namespace: str) -> tupl
         message = "a chaos run needs at least two clusters"
         raise InputError(message, cure="add another --context")
     text = read_file(file)
-    clusters = {one.name: one for one in (Cluster(each, namespace) for each in contexts)}
+    clusters = {
+        cluster.name: cluster for cluster in (Cluster(context, namespace) for context in contexts)
+    }
     if len(clusters) < len(contexts):
         raise InputError(
             "two contexts refer to the same cluster", cure="pass one --context per cluster"

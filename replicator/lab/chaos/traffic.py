@@ -20,14 +20,16 @@ _NOWHERE = frozenset[str]()
 def routes_of(slices: Iterable[Mapping[str, Any]], local: str) -> Routes:
     """Read slices as kube-proxy does. A slice without a source cluster belongs to ``local``."""
     routes: dict[str, frozenset[str]] = {}
-    for one in slices:
-        labels = one["metadata"].get("labels") or {}
+    for manifest in slices:
+        labels = manifest["metadata"].get("labels") or {}
         name = labels.get(LABEL_PROXIED, "")
         if labels.get(LABEL_IMPORT, name) != name:
             name = labels[LABEL_IMPORT] + IMPORTED
-        conditions = (endpoint.get("conditions") or {} for endpoint in one.get("endpoints") or ())
+        conditions = (
+            endpoint.get("conditions") or {} for endpoint in manifest.get("endpoints") or ()
+        )
         if any(condition.get("ready") is not False for condition in conditions):
-            service = f"{one['metadata']['namespace']}/{name}"
+            service = f"{manifest['metadata']['namespace']}/{name}"
             source = labels.get(LABEL_SOURCE_CLUSTER, local)
             routes[service] = routes.get(service, _NOWHERE) | {source}
     return routes

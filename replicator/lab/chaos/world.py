@@ -51,10 +51,10 @@ class ChaosWorld(World):
         self._isolated: set[str] = set()
         self._services: set[str] = set()
         self.clients = {
-            region: AgentClient(one.address, patience=_TIMEOUT_SECONDS)
-            for region, one in self.clients.items()
+            region: AgentClient(client.address, patience=_TIMEOUT_SECONDS)
+            for region, client in self.clients.items()
         }
-        self._streams = Streams({region: one.address for region, one in self.clients.items()})
+        self._streams = Streams({region: client.address for region, client in self.clients.items()})
         self._targets = {region: Target(folder / region / "target") for region in regions}
         self._down: set[str] = set()
         self._lost: set[str] = set()
@@ -112,10 +112,12 @@ class ChaosWorld(World):
     def _troubles(self, region: str, status: dict[str, Any] | None) -> tuple[str, ...]:
         if status is None:
             return (f"{region} does not respond",)
-        found = (one for one in findings_of(as_status(status)) if one.about not in self._lost)
-        found = (finding for finding in found if not finding.is_about_workload)
+        findings = (
+            finding for finding in findings_of(as_status(status)) if finding.about not in self._lost
+        )
+        findings = (finding for finding in findings if not finding.is_about_workload)
         here = f"{self._folder}/"  # deleted before the report is read
-        return tuple(f"{region}: {one.message.replace(here, '')}" for one in found)
+        return tuple(f"{region}: {finding.message.replace(here, '')}" for finding in findings)
 
     async def _restart(self) -> None:
         """Restart agents that exited unexpectedly."""
@@ -173,7 +175,7 @@ class ChaosWorld(World):
     async def forget(self, region: str) -> None:
         """Run ``replicator forget`` for a region, as an operator would."""
         self._lost.add(region)
-        agent = next(one for one in self.regions if one not in self._lost)
+        agent = next(candidate for candidate in self.regions if candidate not in self._lost)
         command = (*AGENT[:-1], "forget", region, "--yes", "--agent", self.address(agent))
         asked = await asyncio.create_subprocess_exec(
             *(*command, "--operator", str(self.operator)),

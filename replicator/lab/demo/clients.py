@@ -42,12 +42,12 @@ class Client:
 
     def since(self, moment: float) -> list[Request]:
         """Return the requests sent at or after ``moment``, in order."""
-        found = []
+        recent = []
         for request in reversed(self.requests):
             if request.sent < moment:
                 break
-            found.append(request)
-        return found[::-1]
+            recent.append(request)
+        return recent[::-1]
 
     async def run(self, world: DemoWorld, clock: Clock, seed: int) -> None:
         """Send requests until cancelled, each to a random endpoint and without retries."""

@@ -50,7 +50,7 @@ class Picture:
     @property
     def regions(self) -> list[str]:
         """The regions that appear in the cells."""
-        return [one for one in REGIONS if any(one in row.cells for row in self.rows)]
+        return [region for region in REGIONS if any(region in row.cells for row in self.rows)]
 
 
 def picture(clients: Iterable[Client], began: float, step: float, acts: Sequence[float]) -> Picture:
@@ -61,10 +61,13 @@ def picture(clients: Iterable[Client], began: float, step: float, acts: Sequence
 
     rows = []
     for client in clients:
-        ended = [one for one in client.since(began) if one.ended is not None]
-        cells = {at: _cell(some) for at, some in groupby(ended, lambda one: column(one.sent))}
+        ended = [request for request in client.since(began) if request.ended is not None]
+        cells = {
+            at: _cell(requests)
+            for at, requests in groupby(ended, lambda request: column(request.sent))
+        }
         # Rounded down, so that 100.0% means that no request failed.
-        permille = 1000 * sum(not one.failed for one in ended) // max(1, len(ended))
+        permille = 1000 * sum(not request.failed for request in ended) // max(1, len(ended))
         rows.append(
             Row(
                 "local only" if client.local_only else client.region,
@@ -76,7 +79,7 @@ def picture(clients: Iterable[Client], began: float, step: float, acts: Sequence
 
 
 def _cell(requests: Iterable[Request]) -> str:
-    counts = Counter(one.answered_by or FAILED for one in requests)
+    counts = Counter(request.answered_by or FAILED for request in requests)
     return FAILED if FAILED in counts else counts.most_common(1)[0][0]
 
 
@@ -95,7 +98,7 @@ def lines(shown: Picture) -> list[Text]:
     for row in shown.rows:
         cells = map(_letter, row.cells)
         output.append(Text.assemble(f"{row.client:<{_LABEL}}", *cells, f"{row.success:>8}"))
-    keys = (Text.assemble(_letter(one), f" {PLACES[one]}") for one in shown.regions)
+    keys = (Text.assemble(_letter(region), f" {PLACES[region]}") for region in shown.regions)
     note = (
         f" failed request. One column is {shown.step:.1f} s. "
         f"Local only: {shown.rows[0].client}, no Replicator."

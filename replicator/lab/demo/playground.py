@@ -95,5 +95,7 @@ class Playground:
                     "red",
                 )
         self._names = names
-        stage.world.set_cut([one for one in self._places if f"{_CUT}-{one}" in names])
-        await stage.world.set_stopped([one for one in self._places if f"{_STOP}-{one}" in names])
+        stage.world.set_cut([region for region in self._places if f"{_CUT}-{region}" in names])
+        await stage.world.set_stopped(
+            [region for region in self._places if f"{_STOP}-{region}" in names]
+        )

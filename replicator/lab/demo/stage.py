@@ -61,9 +61,9 @@ class Stage:
     async def until(self, obstacle: Callable[[], Awaitable[str]], failure: str) -> None:
         """Wait until ``obstacle`` returns nothing, or raise :class:`CheckFailedError`."""
         deadline = self.clock.monotonic() + PATIENCE_SECONDS
-        while found := await obstacle():
+        while reason := await obstacle():
             if self.clock.monotonic() > deadline:
-                raise CheckFailedError(f"{failure} within {PATIENCE_SECONDS:.0f} s: {found}")
+                raise CheckFailedError(f"{failure} within {PATIENCE_SECONDS:.0f} s: {reason}")
             await self.clock.sleep(POLL_SECONDS)
 
     async def start(self) -> None:
@@ -104,7 +104,7 @@ class Stage:
                 self.screen.show(chart())
                 await self.clock.sleep(_REFRESH_SECONDS)
 
-        clients = (one.run(self.world, self.clock, self.plan.seed) for one in self.clients)
+        clients = (client.run(self.world, self.clock, self.plan.seed) for client in self.clients)
         tasks = [asyncio.ensure_future(work) for work in (script, refresh(), *clients)]
         try:
             await race(*tasks)

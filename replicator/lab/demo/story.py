@@ -139,13 +139,15 @@ class Story:
         """Wait until the clients that lack local pods use the second region, and return them."""
         stage, backup = self._stage, self._backup
         clients = [
-            one
-            for one in stage.clients[:-1]
-            if one.region == self._home or not self._world.endpoints(one.region, remote=False)
+            client
+            for client in stage.clients[:-1]
+            if client.region == self._home or not self._world.endpoints(client.region, remote=False)
         ]
 
         async def absent() -> str:
-            missing = (one.region for one in clients if backup not in stage.targets(one.region))
+            missing = (
+                client.region for client in clients if backup not in stage.targets(client.region)
+            )
             return next((f"the client in {region} does not use it" for region in missing), "")
 
         await stage.until(absent, f"traffic did not reach {backup}")
@@ -160,7 +162,7 @@ class Story:
         request that failed or went to that region.
         """
         stage, began = self._stage, self._acts[-1]
-        regions = {one.region for one in clients} | (set(self._world.regions) - {away_from})
+        regions = {client.region for client in clients} | (set(self._world.regions) - {away_from})
         clear_since: float | None = None
         moves: list[float] = []
 
@@ -173,7 +175,9 @@ class Story:
             clear_since = self._now() if clear_since is None else clear_since
             moves.clear()
             for client in clients:
-                ended = list(takewhile(lambda one: one.ended is not None, client.since(began)))
+                ended = list(
+                    takewhile(lambda request: request.ended is not None, client.since(began))
+                )
                 moment = moved_at(ended, away_from)
                 if moment is None or ended[-1].sent < clear_since:
                     return f"the client in {client.region} gets no answer from another region"
@@ -182,8 +186,8 @@ class Story:
 
         await stage.until(obstacle, "no failover")
         failed = self._failures(clients)
-        now_using = {region for one in clients for region in stage.targets(one.region)}
-        who = named({one.region for one in clients})
+        now_using = {region for client in clients for region in stage.targets(client.region)}
+        who = named({client.region for client in clients})
         self._report(
             act,
             f"{what} in {max(moves) - began:.1f} s, {plural(failed, 'failed request')}",
@@ -192,4 +196,4 @@ class Story:
 
     def _failures(self, clients: list[Client]) -> int:
         """Count the failed requests of the current act."""
-        return sum(one.failed for client in clients for one in client.since(self._acts[-1]))
+        return sum(request.failed for client in clients for request in client.since(self._acts[-1]))

@@ -66,9 +66,9 @@ def slice_of(name: str, pods: Iterable[Pod]) -> dict[str, Any]:
 def proxied(slices: Iterable[dict[str, Any]], service: str) -> list[str]:
     """Return the addresses that kube-proxy uses: ready ones, or else serving, terminating ones."""
     ready, fallback = set[str](), set[str]()
-    for one in slices:
-        if one["metadata"]["labels"].get(LABEL_PROXIED) == service:
-            for endpoint in one["endpoints"]:
+    for manifest in slices:
+        if manifest["metadata"]["labels"].get(LABEL_PROXIED) == service:
+            for endpoint in manifest["endpoints"]:
                 conditions = endpoint["conditions"]
                 if conditions.get("ready", True):
                     ready.add(endpoint["addresses"][0])

@@ -37,7 +37,7 @@ class Interruption:
             self.number = number
             task.cancel()
 
-        caught = [n for n in _SIGNALS if signal.getsignal(n) is not signal.SIG_IGN]
+        caught = [number for number in _SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]
         for number in caught:
             loop.add_signal_handler(number, received, number)
         try:

@@ -192,7 +192,11 @@ class World:
     def _run(self, region: str, name: str) -> ChildProcess:
         """Start an agent with ``NAME.yaml`` and ``NAME.log`` in the region's directory."""
         home = self.home(region)
-        environ = {k: v for k, v in os.environ.items() if not k.startswith("REPLICATOR_")}
+        environ = {
+            variable: setting
+            for variable, setting in os.environ.items()
+            if not variable.startswith("REPLICATOR_")
+        }
         command = (*self.program(region), "--config", str(home / f"{name}.yaml"))
         return ChildProcess(command, home / f"{name}.log", environment=environ)
 

@@ -321,8 +321,8 @@ class RelayMesh:
 
     def _between(self, region: str, to: str | None) -> list[tuple[tuple[str, str], DelayingRelay]]:
         """Return the relays between ``region`` and ``to``, or all of the region's relays."""
-        found = self._relays.items()
-        return [one for one in found if region in one[0] and (to is None or to in one[0])]
+        relays = self._relays.items()
+        return [entry for entry in relays if region in entry[0] and (to is None or to in entry[0])]
 
 
 def one_way_ms(a: str, b: str) -> float:

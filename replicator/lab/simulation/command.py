@@ -24,14 +24,14 @@ def _seeds(text: str | None, seed: int) -> range:
         return range(seed, seed + 1)
     first, dots, last = text.partition("..")
     try:
-        found = range(int(first), int(last if dots else first) + 1)
+        seeds = range(int(first), int(last if dots else first) + 1)
     except ValueError as error:
         message = f"{text!r} is not a range of seeds"
         raise InputError(message, cure="write it as 1..100") from error
-    if not found:
+    if not seeds:
         message = f"{text!r} is an empty range of seeds"
         raise InputError(message, cure="write the smaller number first")
-    return found
+    return seeds
 
 
 def _traced(plan: Plan, path: Path | None) -> SimulationReport:
@@ -77,8 +77,8 @@ class _Search:
             return
         cut = self._cut
         if self._shrink:
-            cut, found = shrunk(seed, self._shape, cut, report.found)
-            document["shrunk"] = {"rule": found.rule, "detail": found.detail}
+            cut, violation = shrunk(seed, self._shape, cut, report.found)
+            document["shrunk"] = {"rule": violation.rule, "detail": violation.detail}
         self.plan = cut.apply(make_plan(seed, self._shape))
         document["steps_left"] = [str(step) for step in self.plan.steps]
         document["replay"] = command_of(seed, self._shape, cut)
@@ -96,8 +96,8 @@ class _Search:
     def show(self, spent: float) -> None:
         """Print the results. ``spent`` is the CPU time in seconds."""
         for document in self.failed:
-            found = document["violation"]
-            say(f"seed {document['seed']}: property {found['rule']}: {found['detail']}")
+            violation = document["violation"]
+            say(f"seed {document['seed']}: property {violation['rule']}: {violation['detail']}")
             for line in document.get("steps_left", []):
                 say(f"  {line}")
             if "replay" in document:

@@ -120,12 +120,12 @@ class Disk:
 
         Corrupted origins must fail that check, and are fetched again.
         """
-        found = []
+        remotes = []
         for origin, (store, rows) in sorted(self.remotes.items()):
             remote, head = RemoteOrigin(origin), decode_head(store.head)
             elements = OriginSet.restored(head.version, head.floor, rows.values())
             whole = remote.restore(elements, head, decode_record(store.record))
             rotten = origin in self.rotten
             assert whole != rotten, "a stored origin does not match its head"  # noqa: S101 - as above
-            found.append(remote)
-        return found
+            remotes.append(remote)
+        return remotes

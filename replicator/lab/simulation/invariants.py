@@ -130,7 +130,9 @@ class Monitor:
             raise Violation(
                 "28", f"{process.name} used stamp {stamps[0]}; {former} was sent before"
             )
-        restamped = {e[0] for e in batch.entries if not is_decision(e[0])} - process.touched
+        restamped = {
+            entry[0] for entry in batch.entries if not is_decision(entry[0])
+        } - process.touched
         if restamped:
             raise Violation("47", f"{process.name} restamped unchanged elements: {restamped}")
         process.touched.clear()
@@ -190,7 +192,11 @@ class Monitor:
             waiting = self._waiting[process.name] = list(remotes)
         turn, waiting[-_SAMPLE_SIZE:] = waiting[-_SAMPLE_SIZE:], []
         moved = (effect.origin for effect in process.changed)
-        return [(o, remotes[o]) for o in dict.fromkeys([*moved, *turn]) if o in remotes]
+        return [
+            (origin, remotes[origin])
+            for origin in dict.fromkeys([*moved, *turn])
+            if origin in remotes
+        ]
 
     def _notified(self, process: Process, effect: Changed, record: _Record) -> None:
         take, changes = process.decided.take, effect.changes

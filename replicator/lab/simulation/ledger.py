@@ -42,9 +42,9 @@ def moved(mark: Mark, changes: Iterable[Change]) -> Mark:
     return count, total
 
 
-def together(one: Mark, other: Mark) -> Mark:
+def together(mark: Mark, other: Mark) -> Mark:
     """Return the fingerprint of the union of two disjoint states."""
-    return one[0] + other[0], one[1] + other[1]
+    return mark[0] + other[0], mark[1] + other[1]
 
 
 def live_mark(elements: OriginSet) -> Mark:
@@ -58,12 +58,12 @@ def _live(rows: Rows) -> list[tuple[bytes, bytes]]:
 
 def counted(me: str, disk: Disk) -> ExpectedDecisions:
     """Return the decisions in effect at startup, from the uncorrupted data on a disk."""
-    found = ExpectedDecisions(me)
+    expected = ExpectedDecisions(me)
     whole = (rows for origin, (_, rows) in disk.remotes.items() if origin not in disk.rotten)
     for rows in (disk.rows, *whole):
         for element, value in _live(rows):
-            found.take(element, value)
-    return found
+            expected.take(element, value)
+    return expected
 
 
 class ExpectedDecisions:

@@ -120,7 +120,11 @@ class Network:
     def unblock(self, route: tuple[str, str]) -> list[Pipe]:
         """Remove one block, and return the stalled pipes that can resume."""
         left = self._blocked[route] = self._blocked[route] - 1
-        return [] if left else [p for p in self._pipes.values() if p.route == route and p.missed]
+        return (
+            []
+            if left
+            else [pipe for pipe in self._pipes.values() if pipe.route == route and pipe.missed]
+        )
 
     def blocked(self, route: tuple[str, str]) -> bool:
         return self._blocked.get(route, 0) > 0
@@ -132,7 +136,11 @@ class Network:
     def unlimit(self, route: tuple[str, str], rate: int) -> list[Pipe]:
         """Remove one limit. Return the pipes whose frames now arrive within one delay."""
         self._rates[route].remove(rate)
-        hastened = [p for p in self._pipes.values() if p.route == route and p.free_at > self._now]
+        hastened = [
+            pipe
+            for pipe in self._pipes.values()
+            if pipe.route == route and pipe.free_at > self._now
+        ]
         arrival = self._now + self.delay(*route)
         for pipe in hastened:
             pipe.free_at = self._now
@@ -172,14 +180,14 @@ class Network:
 
     def pipes(self, process: Process | None = None) -> list[Pipe]:
         """Return the incoming pipes of all open sessions, optionally of one process."""
-        found = self._pipes.values()
-        return [pipe for pipe in found if process is None or pipe.process is process]
+        all_pipes = self._pipes.values()
+        return [pipe for pipe in all_pipes if process is None or pipe.process is process]
 
-    def between(self, one: str, other: str) -> list[Link]:
+    def between(self, cluster: str, other: str) -> list[Link]:
         """Return the links between two clusters with at least one open end."""
-        pair = ({one, other}, {other, one})
-        found = {id(p.link): p.link for p in self._pipes.values() if {*p.route} in pair}
-        return list(found.values())
+        pair = ({cluster, other}, {other, cluster})
+        links = {id(pipe.link): pipe.link for pipe in self._pipes.values() if {*pipe.route} in pair}
+        return list(links.values())
 
     def post(self, pipe: Pipe, frame: bytes | None) -> float | None:
         """Send a frame, or None to end the stream. Return its delay, or None if it is lost."""

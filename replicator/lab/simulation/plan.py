@@ -147,7 +147,9 @@ class Plan:
     def without(self, regions: Collection[str]) -> Plan:
         """Return a copy without these regions and the steps that involve them."""
         kept = tuple(name for name in self.regions if name not in regions)
-        steps = tuple(s for s in self.steps if s.region not in regions and s.other not in regions)
+        steps = tuple(
+            step for step in self.steps if step.region not in regions and step.other not in regions
+        )
         newer = tuple(name for name in self.newer if name not in regions)
         older = tuple(name for name in self.older if name not in regions)
         routing = self.routing if self.routing and self.routing.region in kept else None
@@ -187,15 +189,15 @@ def load(text: str) -> Plan:
 
 def numbers_of(text: str) -> list[int]:
     """Parse a list such as ``3,7,10-12``, or raise :class:`InputError`."""
-    found: list[int] = []
+    numbers: list[int] = []
     for part in filter(None, text.split(",")):
         first, dash, last = part.partition("-")
         try:
-            found += range(int(first), int(last if dash else first) + 1)
+            numbers += range(int(first), int(last if dash else first) + 1)
         except ValueError as error:
             message = f"{part!r} is not a number or range"
             raise InputError(message, cure="write them as 3,7,10-12") from error
-    return found
+    return numbers
 
 
 def list_of(numbers: Iterable[int]) -> str:
@@ -229,12 +231,12 @@ def faults_of(text: str) -> tuple[str, ...]:
     """Parse a list such as ``crash,oneway``, or raise :class:`InputError`."""
     if text in {"all", "none"}:
         return tuple(FAULTS) if text == "all" else ()
-    found = tuple(filter(None, text.split(",")))
-    for name in found:
+    names = tuple(filter(None, text.split(",")))
+    for name in names:
         if name not in FAULTS:
             message = f"unknown fault {name!r}"
             raise InputError(message, cure=f"choose from all, none, {', '.join(FAULTS)}")
-    return found
+    return names
 
 
 class _Generator:

@@ -241,4 +241,4 @@ class Process:
     def connected(self, cluster: str) -> bool:
         """Whether a session with ``cluster`` has received its hello."""
         sessions = self.replica.sessions.values()
-        return any(s.cluster == cluster and s.peer is not None for s in sessions)
+        return any(session.cluster == cluster and session.peer is not None for session in sessions)

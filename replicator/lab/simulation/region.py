@@ -110,7 +110,7 @@ class Site:
 
     def _put(self, key: ServiceKey, numbers: range | list[int], *, ready: bool) -> ServiceKey:
         held = self._services.get(key)
-        known = {} if held is None else {e.address: e for e in held.endpoints}
+        known = {} if held is None else {endpoint.address: endpoint for endpoint in held.endpoints}
         endpoints = []
         for number in numbers:
             address = f"10.0.0.{number + 1}"
@@ -130,9 +130,9 @@ class Site:
         return made | self._services.keys()
 
     def local(self, key: ServiceKey) -> LocalService:
-        found = self._services.get(key)
-        if found is not None:
-            return found
+        service = self._services.get(key)
+        if service is not None:
+            return service
         if self._made is not None:
             return self._made.local(key)
         return LocalService(key, (), None)

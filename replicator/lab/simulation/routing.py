@@ -105,7 +105,7 @@ class RoutingChecker:
             for name, endpoints in published.items():
                 self._paths[name].pods.update(endpoint.address for endpoint in endpoints)
         complete = [
-            name for name, one in self._paths.items() if one.pods and remote.deletable(name)
+            name for name, path in self._paths.items() if path.pods and remote.deletable(name)
         ]
         inputs = self._published, agent.process.site.local(key), remote.rules.settings, complete
         if inputs == self._inputs:
@@ -127,7 +127,9 @@ class RoutingChecker:
             return
         route, changes = agent.plan()
         self._review_at = route.summary.review_at
-        targets = {n: one.published for n, one in route.clusters.items() if n != route.local}
+        targets = {
+            name: part.published for name, part in route.clusters.items() if name != route.local
+        }
         if targets != self._targets:
             self._targets = targets
             agent.source.targets.clear()
@@ -149,7 +151,7 @@ class RoutingChecker:
 
     def _check_slices(self, agent: RoutingAgent, route: Route, unreachable: set[str]) -> None:
         used = self._api.destinations()
-        ready = {name for name, one in route.clusters.items() if one.published.ready}
+        ready = {name for name, part in route.clusters.items() if part.published.ready}
         permitted = {name for name in ready if self._permitted(agent, name)}
         live = permitted - unreachable
         # A cluster may skip its recovery delay if the others cannot take its load.

@@ -62,9 +62,9 @@ class ApiServer(SimulatedCluster):
     def destinations(self) -> set[str]:
         """Return the clusters that kube-proxy would send clients to."""
         remote = {
-            str(source_cluster_of(one))
-            for one in self._slices.values()
-            if any(endpoint["conditions"]["ready"] for endpoint in one["endpoints"])
+            str(source_cluster_of(manifest))
+            for manifest in self._slices.values()
+            if any(endpoint["conditions"]["ready"] for endpoint in manifest["endpoints"])
         }
         local = any(endpoint.ready for endpoint in self._site.local(self.key).endpoints)
         return remote | {self._site.name} if local else remote

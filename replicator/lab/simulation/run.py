@@ -59,14 +59,14 @@ class SimulationReport:
     notices: dict[str, int] = field(default_factory=dict)
 
     def document(self) -> dict[str, object]:
-        found = self.found
+        violation = self.found
         return {
             "seed": self.plan.seed,
             "regions": list(self.plan.regions),
             "steps": len(self.plan.steps),
             "violation": None
-            if found is None
-            else {"rule": found.rule, "detail": found.detail, "at": round(found.at, 6)},
+            if violation is None
+            else {"rule": violation.rule, "detail": violation.detail, "at": round(violation.at, 6)},
             "rested_after_seconds": self.rested_after,
             "simulated_seconds": round(self.simulated, 3),
             "events": self.events,
@@ -90,10 +90,10 @@ def rested(world: World) -> bool:
     if len(processes) < len(world.sites) or any(map(_busy, processes)):
         return False
     if not any(process.replica.decisions.all_forgotten() for process in processes):
-        whole = all(len(p.replica.remotes) == len(world.sites) - 1 for p in processes)
+        whole = all(len(process.replica.remotes) == len(world.sites) - 1 for process in processes)
         return whole and all(_agree(processes[0], process) for process in processes)
     pairs = combinations(processes, 2)
-    return all(_agree(one, other) for one, other in pairs if _members(one, other))
+    return all(_agree(first, other) for first, other in pairs if _members(first, other))
 
 
 def _busy(process: Process) -> bool:
@@ -101,9 +101,9 @@ def _busy(process: Process) -> bool:
     return process.publishing or replica.own.dirty or not replica.announcements.relaying
 
 
-def _members(one: Process, other: Process) -> bool:
+def _members(first: Process, other: Process) -> bool:
     """Whether neither process has forgotten the other."""
-    pair = (one, other), (other, one)
+    pair = (first, other), (other, first)
     return not any(a.replica.decisions.forgotten(b.cluster) for a, b in pair)
 
 
@@ -113,14 +113,17 @@ def _shown(process: Process) -> set[str]:
     A corrupted copy is requested again. If all of its holders have forgotten the requester, only
     the cluster's name remains, which does not count.
     """
-    return {process.cluster, *(o for o, one in process.replica.remotes.items() if one.known)}
+    return {
+        process.cluster,
+        *(origin for origin, remote in process.replica.remotes.items() if remote.known),
+    }
 
 
-def _agree(one: Process, other: Process) -> bool:
+def _agree(first: Process, other: Process) -> bool:
     """Whether two processes have the same visible state and decisions."""
-    replicas = one.replica, other.replica
+    replicas = first.replica, other.replica
     return (
-        _shown(one) == _shown(other)
+        _shown(first) == _shown(other)
         and replicas[0].announcements.digest() == replicas[1].announcements.digest()
         and replicas[0].decisions.table == replicas[1].decisions.table
     )
@@ -132,8 +135,8 @@ def _wait(world: World) -> None:
     while not rested(world):
         if world.now - begun >= REST_SECONDS:
             who = {
-                n: p.replica.announcements.digest().hex()[:8]
-                for n, p in sorted(world.processes.items())
+                name: process.replica.announcements.digest().hex()[:8]
+                for name, process in sorted(world.processes.items())
             }
             raise Violation("45", f"no convergence within {REST_SECONDS:g} s: {who}")
         world.run(world.now + _POLL_SECONDS)
@@ -184,7 +187,7 @@ def _run(plan: Plan, trace: Trace | None) -> SimulationReport:
     world = World(plan, trace)
     for step in plan.steps:
         world.at(step.at, lambda step=step: perform(world, step))  # type: ignore[misc]  # mypy cannot infer the lambda
-    found, rested_after = None, None
+    failure, rested_after = None, None
     try:
         routing = None if plan.routing is None else RoutingChecker(world, plan.routing)
         (routing or world).run(plan.seconds)
@@ -192,11 +195,11 @@ def _run(plan: Plan, trace: Trace | None) -> SimulationReport:
         if routing is not None:
             routing.finish()
     except Violation as violation:
-        found = Found(violation.rule, violation.detail, world.now)
+        failure = Found(violation.rule, violation.detail, world.now)
     except Exception as error:  # noqa: BLE001 - any exception is a violation
-        found = Found("error", _where(error), world.now)
-    world.say("found", found)
-    return _report(world, found, rested_after)
+        failure = Found("error", _where(error), world.now)
+    world.say("found", failure)
+    return _report(world, failure, rested_after)
 
 
 def _where(error: Exception) -> str:
@@ -206,17 +209,17 @@ def _where(error: Exception) -> str:
     return f"{type(error).__name__}: {error} ({' > '.join(places)})"
 
 
-def _report(world: World, found: Found | None, rested_after: float | None) -> SimulationReport:
+def _report(world: World, failure: Found | None, rested_after: float | None) -> SimulationReport:
     notices: Counter[str] = Counter()
     entries = world.entries + sum(process.entries for process in world.running())
     for process in world.running():
         notices.update(process.notices)
     digest = (
-        "" if found else next(iter(world.processes.values())).replica.announcements.digest().hex()
+        "" if failure else next(iter(world.processes.values())).replica.announcements.digest().hex()
     )
     return SimulationReport(
         plan=world.plan,
-        found=found,
+        found=failure,
         rested_after=rested_after,
         simulated=world.now,
         events=world.events,
@@ -308,10 +311,10 @@ class Shrinker:
         if self.runs >= MAX_RUNS:
             return False
         self.runs += 1
-        found = self._run(cut.apply(self._plan)).found
-        if found is None or found.rule != self._rule:
+        failure = self._run(cut.apply(self._plan)).found
+        if failure is None or failure.rule != self._rule:
             return False
-        self.cut, self.found = cut, found
+        self.cut, self.found = cut, failure
         return True
 
     def shrink(self) -> Cut:
@@ -335,15 +338,17 @@ class Shrinker:
         left = range(len(self._plan.steps)) if self.cut.only is None else self.cut.only
         gone = set(self.cut.without)
         steps = self._plan.steps
-        return tuple(n for n in left if not gone & {steps[n].region, steps[n].other})
+        return tuple(
+            number for number in left if not gone & {steps[number].region, steps[number].other}
+        )
 
     def _end(self) -> None:
         """Remove the steps after the failure, then the idle time before the repair."""
         steps = self._plan.steps
-        early = tuple(n for n in self._numbers() if steps[n].at <= self.found.at)
+        early = tuple(number for number in self._numbers() if steps[number].at <= self.found.at)
         if len(early) < len(self._numbers()):
             self._try_cut(replace(self.cut, only=early))
-        last = max((steps[n].at for n in self._numbers()), default=0.0)
+        last = max((steps[number].at for number in self._numbers()), default=0.0)
         for until in (round(last + 0.001, 3), round(last + 1.0, 3)):
             if until < self.cut.apply(self._plan).seconds and self._try_cut(
                 replace(self.cut, until=until)
@@ -388,7 +393,7 @@ def shrunk(
     shrinker = Shrinker(base.apply(plan), found, runner)
     cut = shrinker.shrink()
     kept = base.apply(plan).steps if cut.only is None else base.apply(plan).only(cut.only).steps
-    left = tuple(n for n in numbers if plan.steps[n] in kept)
+    left = tuple(number for number in numbers if plan.steps[number] in kept)
     return (
         replace(
             cut,
