@@ -181,7 +181,8 @@ def _table(rows: Iterable[tuple[str, str]]) -> tuple[tuple[int, int, str], ...]:
     )
 
 
-_TABLE_V4, _TABLE_V6 = _table(_SPECIAL_V4), _table(_SPECIAL_V6)
+_TABLE_V4 = _table(_SPECIAL_V4)
+_TABLE_V6 = _table(_SPECIAL_V6)
 _TABLE_OPT_IN = _table((text, text) for text in _OPT_IN_RANGES)
 _OPT_IN_HOST_BITS = {text: drop for drop, _, text in _TABLE_OPT_IN}
 _SPECIAL_OCTETS = frozenset(

@@ -124,7 +124,8 @@ class Deadline:
 
     def move(self, at: float) -> None:
         """Reschedule the deadline. An earlier time takes effect immediately."""
-        earlier, self._at = at < self._at, at
+        earlier = at < self._at
+        self._at = at
         if earlier and self._timer is not None and not self._passed:
             self._timer.cancel()
             self._start_timer()

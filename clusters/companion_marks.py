@@ -19,7 +19,8 @@ ANNOTATION_WRITER = "replicator.dev/companion-writer"
 """``CLUSTERSET/CLUSTER`` of the agent that manages the companion."""
 ANNOTATION_COPIED = "replicator.dev/copied-annotations"
 """On a health companion: the annotations that came from its Service, as a JSON object."""
-_HASH_CHARACTERS, _READABLE = 10, 46
+_HASH_CHARACTERS = 10
+_READABLE = 46
 _NODE_NAME = re.compile(rf".+-nodes-[0-9a-v]{{{_HASH_CHARACTERS}}}")
 
 

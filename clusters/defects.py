@@ -21,10 +21,12 @@ from clusters.model import ServiceKey
 from clusters.problem import Problem
 
 CURE = "report this bug with the agent's log; if it began with an upgrade, roll that back"
-_FIRST_SECONDS, _LONGEST_SECONDS = 1.0, 30.0
+_FIRST_SECONDS = 1.0
+_LONGEST_SECONDS = 30.0
 _STABLE_SECONDS = 60.0
 """Work that never ends has succeeded once it has run for this long."""
-_RETRIES_PER_REVIEW, _MOST_TRACEBACKS = 20, 100
+_RETRIES_PER_REVIEW = 20
+_MOST_TRACEBACKS = 100
 """A bug that meets thousands of services must neither stall the agent nor flood its log."""
 _MOST_TRIALS = 64
 _NAMED_TASKS = 4
@@ -87,7 +89,8 @@ class Defects:
     """
 
     def __init__(self, clock: Clock, exists: Callable[[ServiceKey], bool] = lambda _: True) -> None:
-        self._clock, self._exists = clock, exists
+        self._clock = clock
+        self._exists = exists
         self._found: dict[tuple[str, ServiceKey | None], _Defect] = {}
         self._pruned_at = -inf
 
@@ -163,7 +166,8 @@ class Defects:
         self, task: str, key: ServiceKey | None, error: Exception, retry: Retry | None = None
     ) -> None:
         """Report an error, and extend the backoff. A repeated error is logged only once."""
-        before, text = self._found.get((task, key)), describe(error)
+        before = self._found.get((task, key))
+        text = describe(error)
         if before is None and len(self._found) < _MOST_TRACEBACKS:
             _log.error("defect_contained", task=task, service=str(key or ""), exc_info=error)
         delay = min(2 * before.delay, _LONGEST_SECONDS) if before else _FIRST_SECONDS
@@ -215,13 +219,15 @@ class Defects:
 
     @staticmethod
     def _retry(defect: _Defect) -> None:
-        retry, defect.retry = defect.retry, None
+        retry = defect.retry
+        defect.retry = None
         if retry is not None:
             retry()
 
     def problems(self, only: ServiceKey | None = None) -> list[Problem]:
         """Report the failing tasks, and then the failing services. ``reason`` names the tasks."""
-        problems, by_service = list[Problem](), dict[ServiceKey, dict[str, str]]()
+        problems = list[Problem]()
+        by_service = dict[ServiceKey, dict[str, str]]()
         for (task, key), defect in self._found.items():
             if key is None and only is None:
                 problems.append(
@@ -259,7 +265,8 @@ def _bisect(
     work: Callable[[frozenset[ServiceKey]], object], keys: frozenset[ServiceKey], error: Exception
 ) -> dict[ServiceKey | None, Exception]:
     """Find the services with which ``work`` fails. After too many trials, all suspects count."""
-    blamed, suspects = dict[ServiceKey | None, Exception](), [sorted(keys)]
+    blamed = dict[ServiceKey | None, Exception]()
+    suspects = [sorted(keys)]
     for _ in range(_MOST_TRIALS):
         if not suspects:
             break

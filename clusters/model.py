@@ -27,7 +27,8 @@ Manifest = dict[str, Any]
 MANAGED_BY = "crdt-replicator"
 """The value of ``endpointslice.kubernetes.io/managed-by`` on every managed slice."""
 _NODE = attrgetter("node")
-_ADDRESS, _KIND = attrgetter("address"), attrgetter("ports", "family", "ready")
+_ADDRESS = attrgetter("address")
+_KIND = attrgetter("ports", "family", "ready")
 
 
 class ServiceKey(NamedTuple):
@@ -197,7 +198,9 @@ class Endpoints(tuple[Endpoint, ...]):  # noqa: SLOT001 - cached properties need
         """Return a copy with ``edits`` applied in order."""
         if not edits:
             return self
-        endpoints, removed, added = list(self), [], []
+        endpoints = list(self)
+        removed = []
+        added = []
         for index, endpoint in edits:
             if endpoint is None:
                 removed.append(endpoints.pop(index))

@@ -338,7 +338,8 @@ def derived_from(manifest: Manifest) -> ServiceKey | None:
     recognized by its annotation and the form of its name, unless a user has given it a selector.
     """
     name = texts(manifest, "annotations").get(ANNOTATION_DERIVED)
-    metadata, spec = manifest["metadata"], manifest.get("spec")
+    metadata = manifest["metadata"]
+    spec = manifest.get("spec")
     selects = isinstance(spec, dict) and spec.get("selector")
     restored = name and not selects and _DERIVED_NAME.fullmatch(str(metadata.get("name")))
     if name is None:

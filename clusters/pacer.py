@@ -20,7 +20,8 @@ class Pacer:
     """Lets tasks that can wait take turns, once they have used up their part of an iteration."""
 
     def __init__(self, clock: Clock, seconds: float = _ROUTINE_SECONDS) -> None:
-        self._clock, self._seconds = clock, seconds
+        self._clock = clock
+        self._seconds = seconds
         self._ends_at = inf
         self._waiting: deque[object] = deque()
 

@@ -37,13 +37,15 @@ _NAMES = (
     *("mail", "media", "quote", "audit", "login"),
 )
 _NAMESPACES = ("shop", "bank", "core")
-_MAX_ENDPOINTS, _MAX_PORTS = 1000, 100
+_MAX_ENDPOINTS = 1000
+_MAX_PORTS = 100
 _MAX_AT_ONCE = 200
 """The maximum number of changes between yields to the event loop, or to catch up after a pause."""
 _EXPORTED = ExportedService()
 _PORTS = ((Port("http", 8080),), (Port("grpc", 9090), Port("metrics", 9100)))
 _ADDRESSES = 1 << 24
-_ADD_BELOW, _REMOVE_BELOW = 0.25, 0.5
+_ADD_BELOW = 0.25
+_REMOVE_BELOW = 0.5
 _IDLE_SECONDS = 3600.0
 
 
@@ -119,7 +121,8 @@ class SimulatedCluster:
     async def run(self, local: KeySink, owned: KeySink, usable: NamespaceSink = discard) -> None:
         """Generate changes until cancelled. Every namespace is treated as existing."""
         del usable
-        self._local_sink, self._owned_sink = local, owned
+        self._local_sink = local
+        self._owned_sink = owned
         if self._churn > 0 and self._keys:
             await self._change_until_over(local)
         while True:

@@ -123,12 +123,15 @@ class Slots:
         return not any(self._refusals(priority, now, None))
 
     def _refusals(self, priority: Priority, now: float, namespace: str | None) -> Iterator[Refusal]:
-        ceiling, limit = self._shared.ceiling, self._limit(priority, now, None)
+        ceiling = self._shared.ceiling
+        limit = self._limit(priority, now, None)
         if (free := ceiling - sum(self._in_flight.values())) <= 0:
             yield Refusal.CEILING
         held, urgent, bulk = self._held(priority)
-        own, own_urgent = held.get(namespace, 0), urgent.get(namespace, 0)
-        is_contested, is_first = len(held) > 1, not own_urgent
+        own = held.get(namespace, 0)
+        own_urgent = urgent.get(namespace, 0)
+        is_contested = len(held) > 1
+        is_first = not own_urgent
         reserve = min(ceil(ceiling * _RESERVED), ceiling // 2)
         if is_contested and not is_first and own >= _HELD_PER_FREE * free:
             yield Refusal.HOLDS_TOO_MANY
@@ -179,7 +182,9 @@ class Slots:
         """
         if sum(keys.values()) < bound:
             return True
-        share, working, failing = _share(bound), keys.get(namespace, 0), 0
+        share = _share(bound)
+        working = keys.get(namespace, 0)
+        failing = 0
         for other, count in keys.items():
             if other in self._failing and namespace not in self._failing:
                 failing += count

@@ -35,7 +35,8 @@ STARVED_SECONDS = 30.0
 _STARVED_TURN = 4
 _BULK_KEYS = 64
 """A larger batch without a priority is an initial sync or a resync."""
-_BURST_KEYS, _BURST_GAP_SECONDS = 32, 0.2
+_BURST_KEYS = 32
+_BURST_GAP_SECONDS = 0.2
 """This many RESTORE keys without such a gap are a mass failover, which bulk work waits out."""
 _FLOWING_SECONDS = 1.0
 """A worker that is blocked this long after its last key waits for the API server, not for a CPU."""
@@ -122,7 +123,8 @@ class WorkQueue(Generic[K]):
         self._classes = [_FairQueue[K](priority) for priority in Priority]
         self._turn = 0
         self._paused_until = [-inf] * len(Priority)
-        self._burst_keys, self._burst_until = 0, -inf
+        self._burst_keys = 0
+        self._burst_until = -inf
         self._dirty: dict[K, Priority] = {}
         self._processing: dict[K, Flow] = {}
         self._changed: set[K] = set()
@@ -211,7 +213,8 @@ class WorkQueue(Generic[K]):
 
     def demote_live(self) -> None:
         """Turn all queued LIVE keys into BULK work."""
-        live, self._classes[Priority.LIVE] = self._classes[Priority.LIVE], _FairQueue(Priority.LIVE)
+        live = self._classes[Priority.LIVE]
+        self._classes[Priority.LIVE] = _FairQueue(Priority.LIVE)
         for cluster, lane in live.lanes.items():
             for key in chain.from_iterable(lane.values()):
                 if self._dirty[key] is Priority.LIVE:
@@ -246,7 +249,8 @@ class WorkQueue(Generic[K]):
 
     def waits(self) -> dict[str, tuple[int, float]]:
         """Return each remote cluster's number of queued keys and longest wait in seconds."""
-        now, by_cluster = self._clock.monotonic(), dict[str, tuple[int, float]]()
+        now = self._clock.monotonic()
+        by_cluster = dict[str, tuple[int, float]]()
         for queue in self._classes:
             for cluster, lane in queue.lanes.items():
                 for keys in lane.values():

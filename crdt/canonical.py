@@ -21,7 +21,8 @@ _MAX_DEPTH = 32
 
 
 _pack_uint64 = struct.Struct(">BQ").pack
-_MAX_UINT32, _MAX_UINT64 = (1 << 32) - 1, (1 << 64) - 1
+_MAX_UINT32 = (1 << 32) - 1
+_MAX_UINT64 = (1 << 64) - 1
 
 
 def pack_int(value: int) -> bytes:
@@ -55,7 +56,8 @@ def _pack_map(value: Mapping[object, object], depth: int) -> bytes:
 
 
 def _pack_list(value: list[object] | tuple[object, ...], depth: int) -> bytes:
-    scalar_of, parts = _SCALARS.get, [_header(len(value), _SHORT_LISTS, _LISTS)]
+    scalar_of = _SCALARS.get
+    parts = [_header(len(value), _SHORT_LISTS, _LISTS)]
     for item in value:
         scalar = scalar_of(type(item))
         parts.append(_pack(item, depth) if scalar is None else scalar(item))
@@ -75,8 +77,10 @@ def _pack_bytes(value: bytes) -> bytes:
     return _header(len(value), _SHORT_BYTES, _BYTES) + value
 
 
-_MAPS, _LISTS = (None, 0xDE, 0xDF), (None, 0xDC, 0xDD)
-_TEXTS, _BYTES = (0xD9, 0xDA, 0xDB), (0xC4, 0xC5, 0xC6)
+_MAPS = (None, 0xDE, 0xDF)
+_LISTS = (None, 0xDC, 0xDD)
+_TEXTS = (0xD9, 0xDA, 0xDB)
+_BYTES = (0xC4, 0xC5, 0xC6)
 _SHORT_MAPS = [bytes((0x80 | size,)) for size in range(16)]
 _SHORT_LISTS = [bytes((0x90 | size,)) for size in range(16)]
 _SHORT_TEXTS = [bytes((0xA0 | size,)) for size in range(32)]

@@ -68,8 +68,11 @@ class _Branch:
     def copied(self, owner: object) -> _Branch:
         """Return a shallow copy that ``owner`` may modify."""
         copy = _Branch.__new__(_Branch)
-        copy.children, copy.count, copy.owner = self.children.copy(), self.count, owner
-        copy.digests, copy.dirty = self.digests.copy(), self.dirty.copy()
+        copy.children = self.children.copy()
+        copy.count = self.count
+        copy.owner = owner
+        copy.digests = self.digests.copy()
+        copy.dirty = self.dirty.copy()
         return copy
 
 
@@ -173,7 +176,8 @@ class MerkleDigest:
     def fork(self) -> MerkleDigest:
         """Return an independent copy in constant time; branches are copied on write."""
         other = MerkleDigest()
-        other._root, other._cached_root = self._root, self._cached_root
+        other._root = self._root
+        other._cached_root = self._cached_root
         self._owner = object()
         return other
 
@@ -216,13 +220,16 @@ class MerkleDigest:
 
     def _insert_in_place(self, key: bytes, new: bytes) -> bool:
         """Add a record, unless that would copy a branch, split a leaf or repeat a key hash."""
-        node, path, owner = self._root, [], self._owner
+        node = self._root
+        path = []
+        owner = self._owner
         for at in hexlify(key).translate(_NIBBLES):
             if type(node) is not _Branch or node.owner is not owner:
                 break
             path.append(node)
             node.dirty.add(at)
-            node, slot = node.children[at], at
+            node = node.children[at]
+            slot = at
         if not path or type(node) is not bytes or len(node) >= _FULL_LEAF:
             return False
         start = _find_offset(node, key, len(path))
@@ -281,14 +288,17 @@ class MerkleDigest:
 
     def holds(self, record: bytes) -> bool:
         """Deprecated: return whether the digest contains ``record``."""
-        node, depth = self._root, 0
+        node = self._root
+        depth = 0
         while isinstance(node, _Branch):
-            node, depth = node.children[_nibble(record, depth)], depth + 1
+            node = node.children[_nibble(record, depth)]
+            depth = depth + 1
         return any(node.startswith(record, at) for at in range(0, len(node), RECORD_SIZE))
 
     def sound(self, part: int) -> bool:
         """Deprecated: rehash subtree ``part`` (0 to 15) and compare it with the cached hashes."""
-        root, node = self.root(), self._root
+        root = self.root()
+        node = self._root
         if isinstance(node, bytes):
             return _digest(node) == root
         rehashed = _digest(_build(_flatten(node.children[part]), 1, None))

@@ -104,7 +104,8 @@ class EntryLog:
             else:
                 high = middle
         for at in range(low, len(segments)):
-            stamps, elements = segments[at].stamps, segments[at].elements
+            stamps = segments[at].stamps
+            elements = segments[at].elements
             start = bisect_right(stamps, stamp) if at == low else 0
             yield from zip(stamps[start:], elements[start:], strict=True)
 

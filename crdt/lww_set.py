@@ -114,7 +114,8 @@ class LWWElementSet(AbstractSet[E], Generic[E]):
                 "or StampClock.stamp(cluster, wall_ns) instead of next()"
             )
             raise TypeError(message)
-        known, theirs = self._entries.get(element), entry.order()
+        known = self._entries.get(element)
+        theirs = entry.order()
         if known is not None:
             mine = known.order()
             if mine[:2] == theirs[:2] and mine != theirs:

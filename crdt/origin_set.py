@@ -110,7 +110,8 @@ class OriginSet:
     def restored(cls, version: Version, floor: int, entries: Iterable[Entry]) -> OriginSet:
         """Rebuild a persisted set; the caller must check its count and root against the head."""
         result = cls()
-        result.version, result.floor = version, floor
+        result.version = version
+        result.floor = floor
         kept = result._entries
         for element, stamp, op, value in sorted(entries, key=itemgetter(1)):
             kept[element] = stored = stored_of(stamp, op, value)
@@ -239,7 +240,8 @@ class OriginSet:
             if stamp_of(self._entries.get(element, _MISSING)) == stamp:
                 self._set(element, None)
         self._tombstones.forget(floor)
-        self.version, self.floor = version, floor
+        self.version = version
+        self.floor = floor
         self._sweep(len(entries))
 
     def _sweep(self, put: int) -> None:
@@ -331,7 +333,8 @@ class OriginSet:
         if most is not None and draft.size > most:
             message = f"the state at {head.version} has {draft.size} bytes; the limit is {most}"
             raise FullError(message)
-        self.version, self.floor = head.version, head.floor
+        self.version = head.version
+        self.floor = head.floor
         staging.spend()
         return self._replace(draft) if staging.replaces else self._merge(draft)
 
@@ -341,10 +344,12 @@ class OriginSet:
         Returns the visible changes since the previous call, in stamp order. Changes in a snapshot
         are relative to an empty set.
         """
-        waiting, staging.waiting = staging.waiting, []
+        waiting = staging.waiting
+        staging.waiting = []
         draft = staging.draft
         if draft is None or draft.base.version != self.version:
-            known, draft = draft, self._new_draft(staging, staging.entries)
+            known = draft
+            draft = self._new_draft(staging, staging.entries)
             draft.in_order = known is None and not staging.lent
             staging.draft = draft
         before = len(draft.log)
@@ -375,7 +380,8 @@ class OriginSet:
         assert draft is not None  # noqa: S101 - it was just prepared
         if draft.in_order and draft.last <= head.stamp:
             return draft
-        seen, last = draft.seen, head.stamp
+        seen = draft.seen
+        last = head.stamp
         fresh = [
             opened(*item) for item in staging.entries.items() if seen < stamp_of(item[1]) <= last
         ]
@@ -391,9 +397,12 @@ class OriginSet:
         left = self._entries
         for element in draft.dropped:
             del draft.put[element]
-        self._entries, self._digest = draft.put, draft.digest
-        self._live, self.size = draft.live, draft.size
-        self._log, self._tombstones = draft.log, draft.tombstones
+        self._entries = draft.put
+        self._digest = draft.digest
+        self._live = draft.live
+        self.size = draft.size
+        self._log = draft.log
+        self._tombstones = draft.tombstones
         self._tombstones.forget(self.floor)
         return Replaced(left, self._entries, self.version.stamp, self._log)
 
@@ -408,7 +417,9 @@ class OriginSet:
             del entries[element]
         self._tombstones.forget(self.floor)
         self._tombstones.extend(draft.tombstones)
-        self._digest, self._live, self.size = draft.digest, draft.live, draft.size
+        self._digest = draft.digest
+        self._live = draft.live
+        self.size = draft.size
         self._log.extend(draft.log)
         return Replaced(draft.left, entries, self.version.stamp)
 

@@ -43,7 +43,9 @@ class Replaced:
     def differences(self, most: int | None = None) -> list[Change]:
         """Return the visible changes among the next ``most`` elements, or all remaining ones."""
         logged = [] if self._log is None else self._next_logged(self._log, most)
-        changes, get, old = [], self._entries.get, self._old
+        changes = []
+        get = self._entries.get
+        old = self._old
         for stamp, element in logged:
             new = get(element, b"")
             if stamp_of(new) == stamp <= self._stamp:  # Otherwise the position is superseded.

@@ -132,7 +132,8 @@ class Draft:
 
     def collect(self, floor: int) -> None:
         """Drop tombstones up to ``floor``."""
-        put, entries = self.put, self.base.entries
+        put = self.put
+        entries = self.base.entries
         for stamp, element in chain(self.base.tombstones.after(-1), self.tombstones.after(-1)):
             if stamp > floor:
                 break
@@ -182,7 +183,8 @@ class Staging:
         if start > self.position:  # rule C2
             message = f"chunk starts at {start}, after the staged position {self.position}"
             raise GapError(message)
-        staged, waiting = self.entries, self.waiting
+        staged = self.entries
+        waiting = self.waiting
         for entry in entries:
             element, stamp, op, value = entry
             known = staged.get(element)
@@ -198,7 +200,8 @@ class Staging:
 
     def spend(self) -> None:
         """Mark the staging as committed; the set now owns its entries."""
-        self.entries, self.position = {}, SPENT
+        self.entries = {}
+        self.position = SPENT
 
     def is_prepared(self, last: int) -> bool:
         """Return whether the draft has all received entries and none after stamp ``last``."""

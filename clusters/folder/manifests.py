@@ -217,7 +217,8 @@ def _documents(text: str, source: str) -> list[tuple[object, int]]:
 def _json_documents(text: str, source: str) -> Iterator[tuple[object, int]]:
     decoder = json.JSONDecoder(object_pairs_hook=unique)
     space = re.compile(r"[ \t\r\n]*")
-    position, line = 0, 1
+    position = 0
+    line = 1
     while True:
         following = space.match(text, position)
         begin = len(text) if following is None else following.end()
@@ -245,7 +246,8 @@ def _values(node: yaml.Node, known: dict[int, float]) -> float:
 
 
 def _yaml_documents(text: str, source: str) -> Iterator[tuple[object, int]]:
-    line, left = 1, float(len(text))
+    line = 1
+    left = float(len(text))
     try:
         loader = _Loader(text)
         try:
@@ -284,7 +286,9 @@ def _syntax_cure(text: str, line: int) -> str:
 def _expand(value: object, source: str, line: int, within: Place = ()) -> Iterator[Located]:
     """Yield a single object, or each item of a list."""
     if isinstance(value, list):
-        items, inherited, inner = value, {}, within
+        items = value
+        inherited = {}
+        inner = within
     elif not isinstance(value, dict):
         raise _manifest_error(source, line, f"expected an object, got {type(value).__name__}")
     else:

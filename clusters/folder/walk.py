@@ -64,7 +64,8 @@ def walk_below(top: Path) -> Walk:
 
 def faults_below(top: Path) -> Iterator[str]:
     """Yield an error message for each unreadable, invalid or duplicate manifest under ``top``."""
-    walk, holders = walk_below(top), dict[Reference, Path]()
+    walk = walk_below(top)
+    holders = dict[Reference, Path]()
     yield from walk.unreadable.values()
     for path in sorted(walk.found):
         read = read_manifests(path, strict=True)

@@ -238,7 +238,9 @@ class KubernetesCluster:
     # ---- Cluster -------------------------------------------------------------------------------
 
     async def run(self, local: KeySink, owned: KeySink, usable: NamespaceSink = discard) -> None:
-        self._local, self._owned, self._usable = local, owned, usable
+        self._local = local
+        self._owned = owned
+        self._usable = usable
         try:
             async with asyncio.TaskGroup() as group:
                 for reflector in sorted(self._reflectors, key=_list_order):
@@ -305,7 +307,8 @@ class KubernetesCluster:
 
         After a 401 or 403, a resource is reported as not synced but keeps its cached objects.
         """
-        now, failed = self._clock.monotonic(), self._supervisor.failed()
+        now = self._clock.monotonic()
+        failed = self._supervisor.failed()
         counters = self._counters + Counter(
             {Series(Count.TASK_RESTARTS): self._supervisor.restarts}
         )

@@ -54,7 +54,8 @@ class ConfigMapStore:
             if error.status.reason != "NotFound":
                 raise _explained("get", error.status) from error
             self._seen = self._new
-        texts, binary = self._seen.get("data") or {}, self._seen.get("binaryData") or {}
+        texts = self._seen.get("data") or {}
+        binary = self._seen.get("binaryData") or {}
         try:
             entries = {key: text.encode() for key, text in texts.items()}
             return entries | {key: b64decode(text or "") for key, text in binary.items()}

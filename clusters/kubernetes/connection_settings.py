@@ -82,7 +82,8 @@ def proxy_for(server: str, proxy_url: str | None, environ: Mapping[str, str]) ->
     if proxy_url:
         return proxy_url
     parts = urlsplit(server)
-    host, scheme = (parts.hostname or "").rstrip("."), parts.scheme
+    host = (parts.hostname or "").rstrip(".")
+    scheme = parts.scheme
     proxy = _variable(environ, f"{scheme}_proxy")
     if not proxy or _is_loopback(host):
         return None

@@ -60,9 +60,13 @@ class KubernetesLease:
             raise lease_error_of("get", self._where, error.status) from error
 
     async def write(self, claim: LeaseClaim, after: LeaseRecord | None) -> LeaseRecord:
-        verb, method, path = "update", "PUT", self._path
+        verb = "update"
+        method = "PUT"
+        path = self._path
         if after is None:
-            verb, method, path = "create", "POST", self._collection
+            verb = "create"
+            method = "POST"
+            path = self._collection
         try:
             return await self._call(method, path, self._body(claim, after))
         except ApiRefusedError as error:

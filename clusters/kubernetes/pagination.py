@@ -33,5 +33,6 @@ class Pagination:
             item.setdefault("kind", kind)
             item.setdefault("apiVersion", api_version)
             self.items.append(trimmed(item))
-        self.version, self.token = self.version or page.version, page.token
+        self.version = self.version or page.version
+        self.token = page.token
         return len(page.items) - len(objects)

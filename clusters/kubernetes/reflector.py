@@ -155,7 +155,8 @@ class Reflector:
     async def _listed(self, listing: Listing) -> None:
         changed = await self._sink.listed(self.machine.resource, listing)
         self.machine.applied(self._now)
-        name, reason = self.machine.resource.name, listing.reason
+        name = self.machine.resource.name
+        reason = listing.reason
         missed = reason is Relist.AUDIT and listing.silent and changed
         if missed or reason is Relist.TOO_LARGE_VERSION:
             self.machine.counters[Series(Count.HISTORY_REWOUND)] += 1
@@ -164,7 +165,8 @@ class Reflector:
 
     async def _check(self, session: ApiSession, path: str) -> None:
         """Make a consistent read, and keep its connection for the next request if it succeeds."""
-        query, limit = self.machine.check_query, self._settings.page_bytes
+        query = self.machine.check_query
+        limit = self._settings.page_bytes
         try:
             async with Deadline(self._clock, self._now + CHECK_SECONDS):
                 document = await session.call("GET", path, query=query, limit=limit)

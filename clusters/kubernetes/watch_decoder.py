@@ -130,7 +130,8 @@ class WatchDecoder:
 
     def finish(self) -> list[WatchEvent]:
         """End the stream. Return the buffered data if it is a complete event, else drop it."""
-        line, skipping = b"".join(self._pending), self._skipping
+        line = b"".join(self._pending)
+        skipping = self._skipping
         self._reset()
         if skipping or not line.strip():
             return []
@@ -152,7 +153,8 @@ class WatchDecoder:
             events.append(LineTooLong(namespace, name))
 
     def _end_line(self, events: list[WatchEvent]) -> None:
-        line, skipping = b"".join(self._pending), self._skipping
+        line = b"".join(self._pending)
+        skipping = self._skipping
         self._reset()
         if not skipping and line.strip():
             events.append(_decode(line))
@@ -182,7 +184,8 @@ def _is_utf8(line: bytes) -> bool:
 def _event(document: Any) -> WatchEvent:
     if not isinstance(document, dict):
         return BrokenLine(Fault.NOT_JSON)
-    kind, body = document.get("type"), document.get("object")
+    kind = document.get("type")
+    body = document.get("object")
     if isinstance(kind, str) and kind not in _KNOWN_TYPES:
         return UnknownEvent(kind[:_TYPE_LIMIT])
     if isinstance(kind, str) and isinstance(body, dict):
@@ -204,7 +207,8 @@ def _names(prefix: bytes) -> tuple[str | None, str | None]:
     """Extract the namespace and name from a truncated event line, if they are present."""
     seen: dict[bytes, str] = {}
     path: list[bytes] = []
-    last, key = b"", b""
+    last = b""
+    key = b""
     for count, match in enumerate(_TOKENS.finditer(prefix)):
         token = match.group()
         if count > _TOKEN_BUDGET or len(seen) == len(_NAMES):

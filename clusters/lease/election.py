@@ -101,11 +101,11 @@ class Elector:
         """The start of the first read since the last confirmation."""
         self._read: ReadLease | None = None
         """The latest read, while it is open."""
-        self._read_began = -math.inf
-        self._read_ended = -math.inf
+        self._read_began, self._read_ended = -math.inf, -math.inf
         self._read_now = True
         self._read_failed = False
-        self._ahead_wanted, self._ahead_at = False, -math.inf
+        self._ahead_wanted = False
+        self._ahead_at = -math.inf
         self._watched_until = math.inf
         """When a standby expects its next result. Time beyond that is no evidence."""
         self._fresh = False
@@ -193,7 +193,8 @@ class Elector:
             # If an open write succeeds, the next renewal need not wait for its repetition.
             self._write_at = now + (TICK_SECONDS if self._writes else RENEW_SECONDS)
             self._writes.append(WriteLease(now, until, self._claim(), self._record))
-            self._wrote, self._fresh = True, False
+            self._wrote = True
+            self._fresh = False
             return self._writes[-1]
         if now >= self._read_due:
             if self._watched_until == math.inf:
@@ -201,18 +202,21 @@ class Elector:
             if self._read is not None and now >= self._read_began + _OVERLAP_SECONDS:
                 self._evidence.troubled(now)
             self._read = self._new_read(now)
-            self._read_began, self._read_now = now, False
+            self._read_began = now
+            self._read_now = False
             self._unconfirmed_since = min(self._unconfirmed_since, now)
             return self._read
         if self._ahead_wanted:
             return self._new_read(now)
         if self._last is not None and now >= self._ask_due:
-            self._ask_at, until = now + TICK_SECONDS, now + self._timing.silent_for
+            self._ask_at = now + TICK_SECONDS
+            until = now + self._timing.silent_for
             return AskLeader(now, until, self._last.holder, self._last.contact.address)
         return None
 
     def _new_read(self, now: float) -> ReadLease:
-        self._ahead_wanted, self._ahead_at = False, now + _AHEAD_SECONDS
+        self._ahead_wanted = False
+        self._ahead_at = now + _AHEAD_SECONDS
         return ReadLease(now, now + min(self._timing.request_timeout, READ_SECONDS))
 
     def _advance(self, now: float) -> None:
@@ -220,8 +224,10 @@ class Elector:
         if self._stalled(now):
             if not self.cut_off(now):
                 self._unconfirmed_since = math.inf
-            self._confirmed_at, self._doubted_at = -math.inf, now
-            self._read_now, self._fresh = True, False
+            self._confirmed_at = -math.inf
+            self._doubted_at = now
+            self._read_now = True
+            self._fresh = False
         self._stepped_at = now
 
     @property
@@ -275,7 +281,8 @@ class Elector:
             self._evidence.renewed(now)  # The waits begin here, even if there is no lease.
         if (gap := now - self._watched_until - _PROMPT_SECONDS) > 0:
             self._evidence.discount(gap if gap < _OUTAGE_SECONDS else math.inf, now)
-        self._read_failed, self._read_ended = False, now
+        self._read_failed = False
+        self._read_ended = now
         self._watched_until = math.inf if self._read is None else now + _OVERLAP_SECONDS
         # A read that overlapped a change may have returned the earlier record.
         if record == self._record or step.began >= self._changed_at:
@@ -337,11 +344,14 @@ class Elector:
             self._unconfirmed_since = math.inf
 
     def _observe(self, record: LeaseRecord | None, now: float) -> None:
-        known, self._record = self._record, record
+        known = self._record
+        self._record = record
         if record == known:
             return
         # An open write was based on the earlier record, so it has been applied or will conflict.
-        self._changed_at, self._writes, self._fresh = now, [], False
+        self._changed_at = now
+        self._writes = []
+        self._fresh = False
         if record is None or known is None or known.renewals != record.renewals:
             self._evidence.saw_renewal(now)
         if record is None:
@@ -351,7 +361,8 @@ class Elector:
             self._evidence = HolderEvidence(record.holder, self._timing, now)
         if record.holder not in {"", self.me}:
             self.predecessor = record.contact
-        self._last, self._highest = record, max(self._highest, record.transitions)
+        self._last = record
+        self._highest = max(self._highest, record.transitions)
         self._follow(record, now)
 
     def _follow(self, record: LeaseRecord, now: float) -> None:
@@ -363,7 +374,9 @@ class Elector:
             if self.number <= self._epoch:
                 self._write_at = now
         elif self.number is not None and (record.holder or record.transitions > self.number):
-            self.number, self.deposed, self.finished = None, True, True
+            self.number = None
+            self.deposed = True
+            self.finished = True
         elif not record.holder:
             self._write_at = now
 
@@ -376,7 +389,9 @@ class Elector:
         """
         self._advance(now)
         if self._confirmed_at > -math.inf:
-            self._confirmed_at, self._doubted_at, self._read_now = -math.inf, now, True
+            self._confirmed_at = -math.inf
+            self._doubted_at = now
+            self._read_now = True
 
     def read_ahead(self, now: float) -> bool:
         """Ask for the next confirmation early, and return whether a read has become due.
@@ -407,6 +422,8 @@ class Elector:
 
         Call this after the last write to the replicated set and before closing peer connections.
         """
-        self.number, self._stopping, self._write_at = None, True, now
+        self.number = None
+        self._stopping = True
+        self._write_at = now
         self._read_now = not self._is_holder
         self.finished = self.finished or not self._wrote

@@ -37,10 +37,12 @@ class HolderEvidence:
         self._renewed_at = now
         self._doubted_at: float | None = None
         """The time of the first question since the last yes; None until any agent has answered."""
-        self._latest_at, self._latest = -math.inf, REFUSED
+        self._latest_at = -math.inf
+        self._latest = REFUSED
         """The time of the latest question with a response, and that response."""
         self._troubled_at = -math.inf
-        self._renewal_seen_at, self._yes_at = now, -math.inf
+        self._renewal_seen_at = now
+        self._yes_at = -math.inf
         """Actual times for the log. The waiting periods begin later if time was discounted."""
 
     def renewed(self, now: float) -> None:
@@ -58,7 +60,8 @@ class HolderEvidence:
                 return
             self._doubted_at = question.began
         if question.began > self._latest_at:
-            self._latest_at, self._latest = question.began, answer
+            self._latest_at = question.began
+            self._latest = answer
         if answer.instance == self.holder and answer.leading:
             self._doubted_at = max(self._doubted_at, question.began + TICK_SECONDS)
             self._yes_at = max(self._yes_at, question.began)

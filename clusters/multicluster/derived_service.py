@@ -92,7 +92,8 @@ def derived_change(
     ``refusal`` is the error from the previous write, or "". ``endpoints`` are those of the slices.
     """
     refusal = refusal if f"Service {key.namespace}/" in refusal else ""
-    fresh, wanted = _fresh(key, owner), without_rejected(_spec(merged), refusal)
+    fresh = _fresh(key, owner)
+    wanted = without_rejected(_spec(merged), refusal)
     wanted = with_target_ports(wanted, endpoints, observed)
     if observed is None:
         spec = wanted if merged.headless else {**wanted, **_families(merged, refusal)}
@@ -125,7 +126,8 @@ def derived_repair(
     observed: Manifest, owner: Manifest | None, endpoints: Iterable[Sequence[Endpoint]]
 ) -> SliceChange | None:
     """Return the write that corrects only the derived Service's owner and target ports."""
-    references, before = owned_by(observed, owner), mapping(observed.get("spec"))
+    references = owned_by(observed, owner)
+    before = mapping(observed.get("spec"))
     spec = with_target_ports(before, endpoints, observed)
     if references == owners(observed) and _normalized(spec) == _normalized(before):
         return None

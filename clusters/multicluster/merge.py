@@ -131,7 +131,8 @@ def carried_endpoints(
     """
     if cluster not in merged.offers:
         return []
-    offer, names = merged.offers[cluster], merged.carried(cluster)
+    offer = merged.offers[cluster]
+    names = merged.carried(cluster)
     return under_ports(endpoints, lambda ports: _carried_ports(merged, offer, names, ports))
 
 

@@ -187,10 +187,12 @@ def _repairs(
     After a restore the derived Service may be missing, have a new IP, or name a stale owner UID,
     for which the garbage collector would delete it.
     """
-    existing, derived = observed.service_import, observed.derived
+    existing = observed.service_import
+    derived = observed.derived
     if existing is None or existing["metadata"].get("deletionTimestamp") is not None:
         return ()
-    described, owner = described_by(existing), owner_of(existing)
+    described = described_by(existing)
+    owner = owner_of(existing)
     if described is None or not needs_derived(described):
         return ()
     if derived is None or is_headless(derived) != described.headless:
@@ -209,7 +211,8 @@ def _dependents(
     given: Circumstances,
 ) -> Plan:
     """Plan the writes for the derived Service and the slices."""
-    existing, derived = observed.service_import, observed.derived
+    existing = observed.service_import
+    derived = observed.derived
     owner = None if existing is None else owner_of(existing)
     change = None
     if needs_derived(merged):
@@ -273,7 +276,8 @@ def _removal(
     held: bool,
 ) -> Plan:
     """Plan the removal of an unexported service: slices, derived Service, then ServiceImport."""
-    existing, derived = observed.service_import, observed.derived
+    existing = observed.service_import
+    derived = observed.derived
     described = None if existing is None else described_by(existing)
     headless = described.headless if described else is_headless(derived)
     proxied = not headless and (derived is not None or any(map(is_proxied, observed.slices)))

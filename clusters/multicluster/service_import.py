@@ -96,7 +96,8 @@ def _spec(merged: Merged, derived: Manifest | None) -> Manifest:
 
 
 def _metadata(key: ServiceKey, merged: Merged, derived: str | None) -> Manifest:
-    labels, annotations = dict(merged.decider.labels), dict(merged.decider.annotations)
+    labels = dict(merged.decider.labels)
+    annotations = dict(merged.decider.annotations)
     annotations[names.ANNOTATION_EXPORTED] = names.exported_mark(labels, annotations)
     annotations[names.ANNOTATION_SINCE] = names.since_mark(merged.since)
     if derived is not None:
@@ -180,7 +181,8 @@ def described_by(observed: Manifest) -> Merged | None:
 
 def address_change(observed: Manifest, derived: Manifest) -> SliceChange | None:
     """Return the write that gives an import the derived Service's IPs and changes nothing else."""
-    spec, (ips, families) = _observed_spec(observed), _addresses(derived)
+    spec = _observed_spec(observed)
+    (ips, families) = _addresses(derived)
     if not ips or spec.get("ips") == ips or _holds_one_ip(spec, ips):
         return None
     spec = {**spec, "ips": ips, "ipFamilies": families}

@@ -32,7 +32,8 @@ def with_target_ports(
     ):
         if port.port is not None:
             numbers[port.name].add(port.port)
-    before, ports = _ports_by_name(mapping(observed).get("spec")), _ports_by_name(spec)
+    before = _ports_by_name(mapping(observed).get("spec"))
+    ports = _ports_by_name(spec)
 
     def target(name: str, port: Manifest) -> object:
         current = before.get(name, {}).get("targetPort") or port.get("port")

@@ -26,7 +26,8 @@ from clusters.model import Edit, Endpoint, Endpoints, LazyEndpoints, PortSet, Sk
 from clusters.reading.deferred import Deferred, parsed
 from clusters.reading.objects import Claim, Reading, order_of, skipped_key
 
-_ORDER, _ADDRESS = attrgetter("order"), attrgetter("endpoint.address")
+_ORDER = attrgetter("order")
+_ADDRESS = attrgetter("endpoint.address")
 _EMPTY = Reading()
 
 
@@ -127,7 +128,8 @@ class Combination:
         self, slices: Mapping[Any, Reading], endpoints: Reading | None
     ) -> tuple[tuple[Endpoint, ...], tuple[Skipped, ...]]:
         """Return the result of :func:`combine` for ``slices``, which are keyed by object."""
-        before, self._readings = self._readings, dict(slices)
+        before = self._readings
+        self._readings = dict(slices)
         if not self._claims or not self._apply(_changed_claims(before, slices)):
             combined = combine(slices.values(), endpoints)
             claims = sorted(
@@ -153,7 +155,8 @@ class Combination:
 
     def _apply(self, delta: Delta[Claim]) -> bool:
         """Apply removed and added claims. Return False if a full merge is needed."""
-        claims, edits = self._claims, list[Edit]()
+        claims = self._claims
+        edits = list[Edit]()
         for claim in delta.removed:
             index = bisect_left(claims, claim.order, key=_ORDER)
             del claims[index]
@@ -171,7 +174,8 @@ class Combination:
 
 def _changed_claims(before: Mapping[Any, Reading], after: Mapping[Any, Reading]) -> Delta[Claim]:
     """Return the claims that each slice lost and gained."""
-    removed, added = list[Claim](), list[Claim]()
+    removed = list[Claim]()
+    added = list[Claim]()
     for name in {**before, **after}:
         old, new = before.get(name, _EMPTY), after.get(name, _EMPTY)
         if old is not new:  # rule combination

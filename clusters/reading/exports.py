@@ -109,7 +109,8 @@ def service_facts(
     properties["type"] = "Headless" if spec.get("clusterIP") == "None" else "ClusterSetIP"
     properties["ports"] = [_port_property(port) for port in ports or ()]
     annotations = texts(manifest, "annotations")
-    joined, external = None, spec.get("type") == _EXTERNAL_NAME or bool(companion_of(manifest))
+    joined = None
+    external = spec.get("type") == _EXTERNAL_NAME or bool(companion_of(manifest))
     if is_true(annotations, GLOBAL_ANNOTATION) and not external:
         joined = read_global_service(manifest, spec, ports or (), last.joined if last else None)
     if not allows_probes(annotations):
@@ -160,7 +161,8 @@ def export_facts(manifest: Manifest) -> ExportFacts:
         name: _exported_texts(spec.get(name)) for name in ("exportedLabels", "exportedAnnotations")
     }
     annotations = texts(manifest, "annotations") | (properties["exportedAnnotations"] or {})
-    misplaced, marked = policy_names(annotations), is_true(annotations, GLOBAL_ANNOTATION)
+    misplaced = policy_names(annotations)
+    marked = is_true(annotations, GLOBAL_ANNOTATION)
     return ExportFacts(_created_at(manifest), _sorted(properties), misplaced, marked)
 
 

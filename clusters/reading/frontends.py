@@ -25,7 +25,8 @@ def frontends_of(manifest: Manifest) -> tuple[Frontend, ...]:
     ]
     frontends = []
     for port in map(_mapping, _list(spec.get("ports"))):
-        name, protocol = str(port.get("name") or ""), str(port.get("protocol") or "TCP")
+        name = str(port.get("name") or "")
+        protocol = str(port.get("protocol") or "TCP")
         if isinstance(port.get("port"), int):
             frontends += [Frontend(name, protocol, address, port["port"]) for address in addresses]
         if external and isinstance(port.get("nodePort"), int):

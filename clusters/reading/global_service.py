@@ -59,7 +59,8 @@ def read_global_service(
     """Read a Service annotated as global. An invalid ``backend`` keeps its value from ``last``."""
     annotations = texts(manifest, "annotations")
     remarks = list(_obstacles(spec, annotations))
-    selects, backend = bool(spec.get("selector")), annotations.get(BACKEND)
+    selects = bool(spec.get("selector"))
+    backend = annotations.get(BACKEND)
     if backend is not None and selects:
         message = f"Annotation {BACKEND} is ignored because this Service has a selector."
         remarks.append(Remark("InvalidBackend", f"{message} Remove one of the two."))
@@ -72,7 +73,8 @@ def read_global_service(
         backend = None if last is None else last.backend
     if backend is not None and _TARGETS_PODS in remarks:
         remarks[remarks.index(_TARGETS_PODS)] = TARGETS_BACKEND_PODS
-    uid, families = manifest["metadata"].get("uid"), spec.get("ipFamilies")
+    uid = manifest["metadata"].get("uid")
+    families = spec.get("ipFamilies")
     return GlobalService(
         uid=uid if isinstance(uid, str) else "",
         ports=ports,

@@ -36,7 +36,8 @@ def steps(
     kind: str, manifests: Iterable[Manifest], cached: Mapping[Reference, ServiceKey | None]
 ) -> Iterator[Step]:
     """Yield the steps that replace the ``cached`` objects of ``kind`` with ``manifests``."""
-    step, cost = Step(), 0
+    step = Step()
+    cost = 0
     listed: dict[Reference, tuple[str, Manifest]] = {}
     for number, manifest in enumerate(manifests, 1):
         whole = {"kind": kind, **manifest}
@@ -58,7 +59,8 @@ def steps(
         cost += sum(map(_cost, changes.values()))
         if cost >= _STEP_COST:
             yield step
-            step, cost = Step(), 0
+            step = Step()
+            cost = 0
     yield step
 
 

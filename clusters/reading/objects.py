@@ -145,7 +145,8 @@ def _printable(value: object) -> str:
 def _port(value: object) -> Port:
     if not isinstance(value, dict):
         raise Unusable
-    name, number = value.get("name"), value.get("port")
+    name = value.get("name")
+    number = value.get("port")
     if number is not None and (type(number) is not int or not 1 <= number <= MAX_PORT):
         raise Unusable
     if name not in (None, "") and not (isinstance(name, str) and is_dns_label(name)):
@@ -189,7 +190,8 @@ def read_conditions(value: object) -> tuple[bool, bool, bool]:
         value = {}
     if not isinstance(value, dict):
         raise Unusable
-    ready, serving = value.get("ready"), value.get("serving")
+    ready = value.get("ready")
+    serving = value.get("serving")
     terminating = value.get("terminating")
     for condition in (ready, serving, terminating):
         if condition is not None and not isinstance(condition, bool):
@@ -322,7 +324,8 @@ def is_plain_slice(manifest: Manifest) -> bool:
 
     This is much cheaper than parsing. It does not check that the text can be encoded.
     """
-    family, entries = manifest.get("addressType"), manifest.get("endpoints")
+    family = manifest.get("addressType")
+    entries = manifest.get("endpoints")
     skipped: list[Skipped] = []
     read_ports(manifest.get("ports"), "", skipped)
     if skipped or family not in (IPV4, IPV6) or not isinstance(entries, list | None):
@@ -334,7 +337,8 @@ def is_plain_slice(manifest: Manifest) -> bool:
 
 
 def _is_plain_entry(entry: Manifest, family: str) -> bool:
-    addresses, target = entry.get("addresses"), entry.get("targetRef", {})
+    addresses = entry.get("addresses")
+    target = entry.get("targetRef", {})
     if type(addresses) is not list or len(addresses) != 1:
         return False
     if family != IPV4 or not is_ordinary_v4(addresses[0]):

@@ -66,7 +66,8 @@ def _addresses(manifest: Manifest, owner: ServiceKey | None) -> dict[str, str]:
     # A team's own slice can name any address. A file has no UID, and no other team writes it.
     if manifest["metadata"].get("uid") and not is_from_selector(manifest):
         return {}
-    namespace, pods = manifest["metadata"].get("namespace"), dict[str, str]()
+    namespace = manifest["metadata"].get("namespace")
+    pods = dict[str, str]()
     for address, entry in entries_of(manifest):
         target = entry.get("targetRef")
         pod = (

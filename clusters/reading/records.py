@@ -51,7 +51,8 @@ class Record:
 
     def has_same_content(self, other: Record) -> bool:
         """Compare role, service and parsed content, ignoring the full manifest."""
-        mine, others = (self.role, self.key, self.content), (other.role, other.key, other.content)
+        mine = (self.role, self.key, self.content)
+        others = (other.role, other.key, other.content)
         return mine == others
 
     def is_equivalent(self, other: Record) -> bool:
@@ -81,7 +82,8 @@ def _without_versions(manifest: Manifest) -> Manifest:
 def identity_of(manifest: Manifest) -> tuple[str | None, str | None]:
     """Return the UID and resourceVersion, or None for either if it is not a string."""
     metadata = manifest["metadata"]
-    uid, version = metadata.get("uid"), metadata.get("resourceVersion")
+    uid = metadata.get("uid")
+    version = metadata.get("resourceVersion")
     return (uid if isinstance(uid, str) else None, version if isinstance(version, str) else None)
 
 

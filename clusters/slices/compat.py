@@ -40,7 +40,8 @@ def in_format_1_0(manifest: Manifest) -> Manifest | None:
     Version 1.0 recognizes slices by a name prefix and reads published readiness from ``serving``.
     ``ready`` does not change, so kube-proxy keeps routing as before, but without a fallback.
     """
-    annotations, observed = texts(manifest, "annotations"), observe(manifest)
+    annotations = texts(manifest, "annotations")
+    observed = observe(manifest)
     if annotations.pop(ANNOTATION_FORMAT, None) is None or observed.stored is None:
         return None
     for name in _NEWER_ANNOTATIONS:

@@ -221,7 +221,8 @@ def _read_unit(
     """Parse one entry of ``endpoints``; return None if it is malformed."""
     if not isinstance(entry, dict):
         return None
-    addresses, hostname = entry.get("addresses"), entry.get("hostname")
+    addresses = entry.get("addresses")
+    hostname = entry.get("hostname")
     if not isinstance(addresses, list) or not addresses or not all(map(_is_address, addresses)):
         return None
     if not isinstance(hostname, str | None):

@@ -42,7 +42,8 @@ from clusters.slices.observed import Observed
 from clusters.slices.plan_cache import PlanCache, Settled
 
 _OPS = tuple(ChangeOp)
-ENDPOINTS, MOST_ENDPOINTS = 100, 1000
+ENDPOINTS = 100
+MOST_ENDPOINTS = 1000
 """Endpoints per slice: the Kubernetes default, and the API server's maximum."""
 MOST_OMITTED = 250
 """Addresses that one slice records in annotations, for all of which Kubernetes allows 256 KiB."""

@@ -81,7 +81,10 @@ class PlanCache:
         A change of ``options`` invalidates all settled slices. ``remote`` must have no duplicates.
         """
         if options != self._options:
-            self._settled, self._endpoints, self._rest, self._expected = {}, {}, {}, {}
+            self._settled = {}
+            self._endpoints = {}
+            self._rest = {}
+            self._expected = {}
             self._options = options
         self._update_slices({manifest["metadata"]["name"]: manifest for manifest in observed})
         for cluster in sorted({*self._endpoints, *remote}):

@@ -89,7 +89,8 @@ class _Receiver(Generic[S]):
         return (clone(self.deltas[name]) for name in names)
 
     def _compare(self, plan: _Plan) -> Contrast | None:
-        crdt, parts = self.crdt, [name for group in plan.groups for name in group]
+        crdt = self.crdt
+        parts = [name for group in plan.groups for name in group]
         start = reduce(self.apply, self._copies(plan.before), crdt.copy(self.state))
         singly = reduce(self.apply, self._copies(parts), crdt.copy(start))
         batch = reduce(self.join, (reduce(self.join, self._copies(group)) for group in plan.groups))
@@ -107,7 +108,9 @@ class _Receiver(Generic[S]):
 
 def _arrivals(network: MixedNetwork[S], replica: int, wanted: Sequence[int]) -> list[int]:
     """Order the deliverable messages of ``wanted``, as closely to that order as is permitted."""
-    seen, waiting, order = set(network.seen[replica]), list(wanted), []
+    seen = set(network.seen[replica])
+    waiting = list(wanted)
+    order = []
     while ready := [number for number in waiting if network.broadcast(number)[1] <= seen]:
         waiting.remove(ready[0])
         seen.add(ready[0])
@@ -135,7 +138,8 @@ def _pushed(network: MixedNetwork[S]) -> Contrast | None:
         )
         return {f"op{number}": message for number, message in messages if message is not None}
 
-    deltas, state = named(missing), network.states[replica]
+    deltas = named(missing)
+    state = network.states[replica]
     names = list(deltas)
     if len(names) <= 1 or crdt.effect is None:
         return None
@@ -163,7 +167,8 @@ def _pushed(network: MixedNetwork[S]) -> Contrast | None:
 
 def _requested(network: MixedNetwork[S]) -> Contrast | None:
     """Check a batch of the other replicas' replies to the summary of the last one."""
-    crdt, delta = network.crdt, network.crdt.delta
+    crdt = network.crdt
+    delta = network.crdt.delta
     *senders, state = network.states
     if delta is None or len(senders) == 1:
         return None

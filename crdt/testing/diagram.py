@@ -138,9 +138,11 @@ def _svg_views(
 
 def _svg_step(number: int, step: Step, lanes: list[int], sent: dict[str, int]) -> list[str]:
     """Return the SVG elements of a step; ``sent`` records the y position of each send."""
-    drawn, y = step.drawn, _height(number)
+    drawn = step.drawn
+    y = _height(number)
     if isinstance(drawn, Mark):
-        x, sent[f"op{drawn.message}"] = lanes[drawn.lane], y
+        x = lanes[drawn.lane]
+        sent[f"op{drawn.message}"] = y
         return [f'<circle cx="{x}" cy="{y}" r="4"/>', _svg_text(x + 8, y + 4, drawn.text)]
     if isinstance(drawn, Band):
         line = f'<line x1="30" y1="{y}" x2="{lanes[-1] + 20}" y2="{y}" stroke="#ccc"/>'

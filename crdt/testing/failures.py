@@ -24,7 +24,8 @@ class Stopped(BaseException):
 
     def __init__(self, schedule: Schedule, error: BaseException) -> None:
         super().__init__(schedule, error)
-        self.schedule, self.error = schedule, error
+        self.schedule = schedule
+        self.error = error
 
 
 def is_failure(error: BaseException) -> bool:

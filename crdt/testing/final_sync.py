@@ -54,7 +54,8 @@ def synchronize(
     also end the sync, which saves most rounds of a protocol that counts its syncs.
     """
     data = [_data(crdt, state) for state in states]
-    earlier, largest = {tuple(data)}, _GROWTH * (sum(map(len, data)) + _SPARE_BYTES)
+    earlier = {tuple(data)}
+    largest = _GROWTH * (sum(map(len, data)) + _SPARE_BYTES)
     readable = all(contents(crdt, state) is not None for state in states)
     steady = idle = 0
     for _ in range(rounds):

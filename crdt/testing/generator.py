@@ -82,7 +82,9 @@ class Builder(Generic[S]):
     def __init__(
         self, crdt: Crdt[S], pools: Pools, replicas: int, random: Random, *, pushes: bool
     ) -> None:
-        self.crdt, self.random, self.pushes = crdt, random, pushes
+        self.crdt = crdt
+        self.random = random
+        self.pushes = pushes
         self.events: list[Event] = []
         self.replicas = range(replicas)
         self.pairs = [pair for pair in permutations(self.replicas, 2) if linked(crdt, *pair)]
@@ -152,7 +154,8 @@ class Builder(Generic[S]):
         return kinds
 
     def _faults(self) -> list[Callable[[], None]]:
-        choice, crdt = self.random.choice, self.crdt
+        choice = self.random.choice
+        crdt = self.crdt
         kinds: list[Callable[[], None]] = []
         if self.pushes and crdt.duplicates:
             kinds += [self.duplicate] * choice((0, 1, 3))
@@ -180,8 +183,10 @@ class Builder(Generic[S]):
 
     def _rounds(self, length: int) -> None:
         """Alternate concurrent operations, often of one kind, with exchanges."""
-        choice, names = self.random.choice, self.names
-        alike, faults = choice((0.3, 0.9)), self.faults
+        choice = self.random.choice
+        names = self.names
+        alike = choice((0.3, 0.9))
+        faults = self.faults
         while True:
             self.names = [choice(names)] if self.random.random() < alike else names
             writers = self.random.sample(self.replicas, len(self.replicas))
@@ -226,10 +231,12 @@ class Builder(Generic[S]):
 
     def follow(self, plan: Plan, longest: int) -> tuple[Event, ...]:
         """Add the events of a symmetric plan."""
-        choice, sample = self.random.choice, self.random.sample
+        choice = self.random.choice
+        sample = self.random.sample
         hub, *spokes = sample(self.replicas, len(self.replicas))
         writers = {"hub": [hub], "spokes": spokes, "all": [hub, *spokes]}
-        inward, outward = [(spoke, hub) for spoke in spokes], [(hub, spoke) for spoke in spokes]
+        inward = [(spoke, hub) for spoke in spokes]
+        outward = [(hub, spoke) for spoke in spokes]
         # In a full exchange the hub sends first, because a stale state does the most harm early.
         pairs = {"none": [], "to the hub": inward, "from the hub": outward, "all": outward}
         pools = {id(pool): pool for lists in self.pools.values() for pool in lists}
@@ -270,7 +277,8 @@ class Builder(Generic[S]):
 
     def _spread(self) -> None:
         """Bring all replicas up to date, in a random order."""
-        news, self.news = self.news, 1.0
+        news = self.news
+        self.news = 1.0
         while len(set(self.seen)) > 1:
             if self.pushes:
                 self.receive()
@@ -318,7 +326,8 @@ class Builder(Generic[S]):
         self.operations.append((replica, needs))
 
     def _pair(self) -> tuple[int, int]:
-        pairs, seen = self.pairs, self.seen
+        pairs = self.pairs
+        seen = self.seen
         if self.random.random() < self.news:
             pairs = [pair for pair in pairs if not seen[pair[0]] <= seen[pair[1]]] or pairs
         if self.random.random() < self.focus:
@@ -418,7 +427,8 @@ class Builder(Generic[S]):
         self.clocks[replica] += 1
 
     def rewind(self) -> None:
-        replica, ticks = self._who(), self.random.choice(TICKS)
+        replica = self._who()
+        ticks = self.random.choice(TICKS)
         self.events.append(Rewind(replica, ticks))
         self.clocks[replica] = max(0, self.clocks[replica] - ticks)
 

@@ -90,7 +90,8 @@ def histories(
 ) -> Iterator[History]:
     """Yield short or long histories without end."""
     random = Random(2 * seed + long)  # noqa: S311 - a reproducible search
-    names, first = list(pools), starters(crdt, pools)
+    names = list(pools)
+    first = starters(crdt, pools)
     random.shuffle(first)
     for number in count():
         kinds = random.choice(([random.choice(first)], first, first, first * 4 + names))
@@ -98,7 +99,8 @@ def histories(
         if long:
             size = random.randint(longest, STRETCH * longest)
             if number <= len(first):  # few long histories fit a budget, so the likeliest come first
-                kinds, size = first[number : number + 1] or first * 4 + names, STRETCH * longest
+                kinds = first[number : number + 1] or first * 4 + names
+                size = STRETCH * longest
         growth = [random.choice(random.choice((kinds, first))), *random.choices(kinds, k=size - 1)]
         calls = _calls(pools, random, growth, _churn(pools, first, random), long=long)
         yield History(calls, size, long, random.getrandbits(32), tuple(first))

@@ -34,9 +34,11 @@ def holds(result: object) -> bool:
 def _doubt(result: object) -> str | None:
     if isinstance(result, Iterator):
         return "a generator or another iterator, which is always true; wrap it in all()"
-    values, cure = result, "wrap it in all()"
+    values = result
+    cure = "wrap it in all()"
     if isinstance(result, Mapping):
-        values, cure = result.values(), "wrap its values in all()"
+        values = result.values()
+        cure = "wrap its values in all()"
     if isinstance(values, Collection) and any(outcome is False for outcome in values):
         return f"a {type(result).__name__} that holds False, which counts as true; {cure}"
     return None

@@ -193,7 +193,8 @@ def associative(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | Non
 def idempotent(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     """Check that repeating a merge has no effect."""
     a, b = states[:2]
-    once, twice = crdt.merged(a, b), crdt.merged(a, b, b)
+    once = crdt.merged(a, b)
+    twice = crdt.merged(a, b, b)
     return contrast(crdt, "merge(a, a)", crdt.merged(a, a), "a", a) or contrast(
         crdt, "merge(merge(a, b), b)", twice, "merge(a, b)", once
     )
@@ -201,7 +202,8 @@ def idempotent(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None
 
 def neutral(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
     """Check that merging with a new replica has no effect."""
-    a, new = states[0], crdt.new(schedule.names[-1])
+    a = states[0]
+    new = crdt.new(schedule.names[-1])
     return contrast(crdt, "merge(a, new)", crdt.merged(a, new), "a", a) or contrast(
         crdt, "merge(new, a)", crdt.merged(new, a), "a", a
     )
@@ -264,7 +266,8 @@ def pulled(crdt: Crdt[S], delta: Delta[S], mine: S, theirs: S, rounds: int = 64)
     A partial delta may change only what the view and ``equal`` ignore, so the transfer continues
     while the summary changes and the result differs from the merge.
     """
-    whole, mine = crdt.merged(mine, theirs), crdt.copy(mine)
+    whole = crdt.merged(mine, theirs)
+    mine = crdt.copy(mine)
     for _ in range(rounds):
         before = crdt.copy(mine)
         asked = fingerprint(delta.summary(mine))

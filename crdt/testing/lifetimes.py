@@ -60,7 +60,8 @@ class Creating:
     """A function of the description that may return a new state."""
 
     def __init__(self, function: Callable[..., Any], ledger: Ledger) -> None:
-        self.function, self.ledger = function, ledger
+        self.function = function
+        self.ledger = ledger
 
     def __call__(self, *arguments: object) -> Any:  # noqa: ANN401 - a state of any type
         state = self.function(*arguments)

@@ -101,9 +101,13 @@ class _Style(Generic[S]):
     def __init__(
         self, runs: LongRuns[S], pools: Pools, random: Random, way: Way, *, restarts: bool = True
     ) -> None:
-        crdt, choice = runs.crdt, random.choice
-        self.pools, self.random, self.contents = pools, random, runs.contents
-        self.steps, self.pushes = runs.longest, way == "operation convergence"
+        crdt = runs.crdt
+        choice = random.choice
+        self.pools = pools
+        self.random = random
+        self.contents = runs.contents
+        self.steps = runs.longest
+        self.pushes = way == "operation convergence"
         self.replicas = choice(
             (runs.replicas, random.randint(min(3, runs.replicas), runs.replicas))
         )
@@ -128,7 +132,8 @@ class _Style(Generic[S]):
 
     def _calls(self) -> Iterator[Call]:
         """Return operations whose contents differ as far as their strategies allow."""
-        random, steps = self.random, self.steps
+        random = self.random
+        steps = self.steps
         distinct: dict[int, Iterator[object]] = {}
         palettes: dict[int, Sequence[object]] = {}
         for name, position in self.contents.items():
@@ -159,11 +164,14 @@ class _Style(Generic[S]):
 
     def plan(self) -> list[Step]:
         """Return the steps of a schedule, at whose end all replicas have the same operations."""
-        chance, count = self.random.random, self.replicas
+        chance = self.random.random
+        count = self.replicas
         plan: list[Step] = []
         seen: list[dict[int, int]] = [{} for _ in range(count)]
         """The operations of each replica in the order of their arrival, with their origins."""
-        clocks, calls, number = [0] * count, self._calls(), 0
+        clocks = [0] * count
+        calls = self._calls()
+        number = 0
         saved: dict[int, dict[int, int]] = {}
         for _ in range(self.steps):
             replica = int(chance() * count)
@@ -211,7 +219,9 @@ class _Style(Generic[S]):
         *,
         partial: bool,
     ) -> None:
-        theirs, mine, random = seen[source], seen[target], self.random
+        theirs = seen[source]
+        mine = seen[target]
+        random = self.random
         if not self.pushes:
             if not theirs.keys() <= mine.keys():
                 plan.append((Sync, source, target))
@@ -249,14 +259,19 @@ class _Run(Generic[S]):
     def __init__(
         self, crdt: Crdt[S], merge: Callable[[S, S], S], replicas: int, laws: Collection[str]
     ) -> None:
-        self.crdt, self.merge, self.replicas, self.laws = crdt, merge, replicas, laws
+        self.crdt = crdt
+        self.merge = merge
+        self.replicas = replicas
+        self.laws = laws
         self.steps = 0
         """The number of steps that have begun."""
 
     def is_right(self, plan: Sequence[Step], way: Way) -> bool:
-        crdt, effect = self.crdt, self.crdt.effect
+        crdt = self.crdt
+        effect = self.crdt.effect
         states = [crdt.new(name) for name in NAMES[: self.replicas]]
-        clocks, restarts = [0] * self.replicas, [0] * self.replicas
+        clocks = [0] * self.replicas
+        restarts = [0] * self.replicas
         saved: dict[int, tuple[object, set[int]]] = {}
         messages: list[object] = []
         done: list[Did] | None = [] if "meaning" in self.laws else None
@@ -286,7 +301,8 @@ class _Run(Generic[S]):
                 restarts[replica] += 1
                 data, known = saved.get(replica, (NOTHING, set()))
                 at = At(NAMES[replica], clocks[replica], restarts[replica])
-                states[replica], seen[replica] = restarted(crdt, data, at), set(known)
+                states[replica] = restarted(crdt, data, at)
+                seen[replica] = set(known)
             elif (message := messages[step[2]]) is not SKIPPED:
                 _, replica, number = step
                 if message is not None and effect is not None:
@@ -306,7 +322,8 @@ class _Run(Generic[S]):
                 return False
         if done is None or crdt.meaning is None:
             return True
-        actual, wanted = crdt.view(states[0]), crdt.meaning(done)
+        actual = crdt.view(states[0])
+        wanted = crdt.meaning(done)
         return wanted.accepts(actual) if isinstance(wanted, Allowed) else bool(actual == wanted)
 
 
@@ -318,8 +335,11 @@ class LongRuns(Generic[S]):
     """Searches batches of long schedules, each of up to ``longest`` steps and a final exchange."""
 
     def __init__(self, crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int) -> None:
-        self.crdt, self.pools = crdt, pools
-        self.replicas, self.longest, self.seed = replicas, longest, seed
+        self.crdt = crdt
+        self.pools = pools
+        self.replicas = replicas
+        self.longest = longest
+        self.seed = seed
         self.starters: list[str] = []
         self.contents: dict[str, int | None] = {}
         """The position of the argument that each operation inserts, if it has one."""
@@ -382,7 +402,8 @@ class LongRuns(Generic[S]):
         for place in range(_BATCH if shared else _DRAWING):
             if place and not shared and data is not None:
                 style.pools = refilled(crdt, data, self.pools, self.longest)
-            plan, run.steps = style.plan(), 0
+            plan = style.plan()
+            run.steps = 0
             with scope(crdt), Caught() as caught:
                 if run.is_right(plan, way):
                     self._previous = style.replicas, plan

@@ -148,7 +148,9 @@ class _Judge(Generic[S]):
     """Checks schedules, and keeps each report, because Hypothesis replays a failure."""
 
     def __init__(self, crdt: Crdt[S], laws: list[RunLaw[S]], pools: Pools) -> None:
-        self.crdt, self.laws, self.pools = crdt, laws, pools
+        self.crdt = crdt
+        self.laws = laws
+        self.pools = pools
         self.failures: dict[str, LawBroken] = {}
         self.warned: set[str] = set()
         self.doubts: list[str] = []
@@ -198,7 +200,8 @@ def convergence_machine(crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMac
     Raises ValueError if ``replicas`` is out of range or no operation changes the type's view.
     The machine tries pauses only if ``pauses`` is set.
     """
-    laws, budget = run_laws(crdt), Budget(examples=1, replicas=replicas)
+    laws = run_laws(crdt)
+    budget = Budget(examples=1, replicas=replicas)
     check_operations(crdt)
     with checking(crdt, laws) as subject:
         pools, mistakes = prepared(subject, laws, budget)

@@ -221,6 +221,7 @@ def check_names(crdt: Crdt[S]) -> None:
     """Raise ValueError if ``crdt`` uses a built-in meaning that matches none of its operations."""
     for meaning, names in _KNOWN:
         if crdt.meaning is meaning and not any(name in crdt.operations for name in names):
-            known, given = " and ".join(names), ", ".join(sorted(crdt.operations))
+            known = " and ".join(names)
+            given = ", ".join(sorted(crdt.operations))
             message = f"{meaning.__name__} needs operations named {known}, not {given}: rename them"
             raise ValueError(f"{crdt.name}: {message}")

@@ -108,7 +108,8 @@ class MixedNetwork(Watched[S]):
         return _Doubt(self.possible(replica), self._doubts[replica].unfinished)
 
     def _do(self, event: Do) -> bool:
-        name, causes = self.names[event.replica], self.possible(event.replica)
+        name = self.names[event.replica]
+        causes = self.possible(event.replica)
         self._exact_writers = self.is_causal(event.replica)
         self._causes.append(causes)
         happened = super()._do(event)
@@ -141,7 +142,8 @@ class MixedNetwork(Watched[S]):
         self._post(source, target, DeltaPayload(delta, asked, made, None), doubt)
 
     def _pull_all(self, delta: Delta[S], source: int, target: int) -> None:
-        crdt, number = self.crdt, len(self.messages)
+        crdt = self.crdt
+        number = len(self.messages)
 
         def merge(mine: S, theirs: S) -> S:
             return crdt.merge(mine, crdt.copy(theirs))
@@ -158,8 +160,10 @@ class MixedNetwork(Watched[S]):
     def _deliver(self, number: int) -> bool:
         if number in self._dropped:
             return False
-        crdt, message = self.crdt, self.messages[number]
-        mine, content = self.states[message.target], message.content
+        crdt = self.crdt
+        message = self.messages[number]
+        mine = self.states[message.target]
+        content = message.content
         if isinstance(content, DeltaPayload):
             self.states[message.target] = content.by.apply(mine, clone(content.delta))
         else:
@@ -191,7 +195,9 @@ class MixedNetwork(Watched[S]):
 def _run(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check the invariant, the meaning and the agreement of views after each step."""
     network = MixedNetwork(crdt, schedule.names)
-    valid, agrees, specified = validity(network), agreement(network), specification(network)
+    valid = validity(network)
+    agrees = agreement(network)
+    specified = specification(network)
     for event in schedule.events:
         network.step(event)
         if (replica := network.touched) is None:

@@ -134,7 +134,8 @@ class Network(Generic[S]):
 
     def step(self, event: Event) -> bool:  # noqa: C901, PLR0912 - one case per event
         """Apply ``event``; return False if it was not applicable or its message was lost."""
-        self.touched, happened = None, True
+        self.touched = None
+        happened = True
         if self.crdt.server and not is_possible(self.crdt, event):
             return False
         match event:
@@ -158,7 +159,8 @@ class Network(Generic[S]):
             case Split(replica):
                 self.apart = replica
             case Heal():
-                happened, self.apart = self.apart is not None, None
+                happened = self.apart is not None
+                self.apart = None
             case Save(replica):
                 self._save(replica)
             case Restart(replica):
@@ -191,8 +193,11 @@ class Network(Generic[S]):
         return At(self.names[replica], self.clocks[replica], self._restarts[replica])
 
     def _do(self, event: Do) -> bool:
-        crdt, replica = self.crdt, event.replica
-        at, seen, state = self._at(replica, event.ticks), self.seen[replica], self.states[replica]
+        crdt = self.crdt
+        replica = event.replica
+        at = self._at(replica, event.ticks)
+        seen = self.seen[replica]
+        state = self.states[replica]
         view = None if crdt.meaning is None else snapshot(self._view(replica))
         self.states[replica], message = emitted(crdt, event.operation, state, at, event.arguments)
         if crdt.effect is not None:
@@ -258,7 +263,8 @@ class Network(Generic[S]):
         if number in self._dropped:
             return False
         message = self.messages[number]
-        target, content = message.target, message.content
+        target = message.target
+        content = message.content
         mine = self.states[target]
         if isinstance(content, DeltaPayload):
             self.states[target] = content.by.apply(mine, clone(content.delta))
@@ -311,7 +317,8 @@ class Network(Generic[S]):
         whole = crdt.merged(*self.states)
         quiet = 0
         for number in range(_ROUNDS if self._deltas is None else delta_rounds(len(self.done))):
-            before, summaries = [crdt.copy(state) for state in self.states], self._summaries()
+            before = [crdt.copy(state) for state in self.states]
+            summaries = self._summaries()
             self._exchange()
             complete = all(crdt.same(state, whole) for state in self.states)
             if briefly and complete:

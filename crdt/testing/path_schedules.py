@@ -146,7 +146,10 @@ class PathSchedules(Generic[S]):
         self, crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int, *, rounds: int
     ) -> None:
         self.last = rounds * _SHARE
-        self.crdt, self.pools, self.replicas, self.longest = crdt, pools, replicas, longest
+        self.crdt = crdt
+        self.pools = pools
+        self.replicas = replicas
+        self.longest = longest
         self.random = Random(f"paths {seed}")  # noqa: S311 - a reproducible search
 
     @cached_property
@@ -158,9 +161,12 @@ class PathSchedules(Generic[S]):
         """Return the schedule of ``law`` in round ``number``; if ``alone``, each round has one."""
         if not alone and number >= _EARLY and (number % PERIODS[law] or number >= self.last):
             return None
-        random, crdt, used = self.random, self.crdt, paths(self.crdt)
+        random = self.random
+        crdt = self.crdt
+        used = paths(self.crdt)
         if law == MIXED:
-            crdt, used = self._mixable, random.choice((used, random.sample(used, 2)))
+            crdt = self._mixable
+            used = random.choice((used, random.sample(used, 2)))
         else:
             used = ["effect" if joins_messages(crdt) else "merge"]
         replicas = random.choice((self.replicas, random.randint(2, self.replicas)))

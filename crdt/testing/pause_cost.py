@@ -63,7 +63,8 @@ def _history(
 
 def _read(network: Network[S]) -> None:
     """Call the functions of the type that no event calls."""
-    crdt, (a, b) = network.crdt, network.states
+    crdt = network.crdt
+    (a, b) = network.states
     crdt.view(a)
     crdt.same(a, b)
     if crdt.invariant is not None:

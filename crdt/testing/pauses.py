@@ -127,7 +127,10 @@ class PauseSchedules(Generic[S]):
         *,
         note: Callable[[str], object],
     ) -> None:
-        self.crdt, self.pools, self.replicas, self.longest = crdt, pools, replicas, longest
+        self.crdt = crdt
+        self.pools = pools
+        self.replicas = replicas
+        self.longest = longest
         self.random = Random(f"pauses {seed}")  # noqa: S311 - a reproducible search
         self.note = note
         self.limit = pause_limit(crdt)
@@ -141,7 +144,8 @@ class PauseSchedules(Generic[S]):
 
     def cases(self) -> Iterator[Case]:
         """Return schedules without end."""
-        crdt, openings = self.crdt, starters(self.crdt, self.pools)
+        crdt = self.crdt
+        openings = starters(self.crdt, self.pools)
         limit = affordable(crdt, self.pools, openings, self.limit)
         if limit < self.limit:
             self.limit = limit

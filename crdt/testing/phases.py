@@ -59,7 +59,8 @@ def _starts(crdt: Crdt[S], pools: Pools, name: str) -> bool:
     replica = typical_replica(crdt)
     writer = NAMES[replica]
     for at in (0, 1, -1):
-        call, unchanged = tuple(pool[at % len(pool)] for pool in pools[name]), False
+        call = tuple(pool[at % len(pool)] for pool in pools[name])
+        unchanged = False
         with trial(crdt, [Do(replica, name, call)]):
             state = crdt.perform(name, crdt.new(writer), At(writer, 1), call)
             unchanged = crdt.agree(crdt.new(writer), state)

@@ -126,7 +126,8 @@ class _Observed(Network[S]):
         self.log: list[str] = []
         self.carries = "" if crdt.delta is None else "delta" if deltas else "state"
         if crdt.delta is not None and isinstance(crdt.merge, Transfer) and not deltas:
-            self.carries, delta = "deltas", logged(crdt.delta, self.log)
+            self.carries = "deltas"
+            delta = logged(crdt.delta, self.log)
             crdt = replace(crdt, delta=delta, merge=replace(crdt.merge, delta=delta))
         self._settling = False
         self._effective: list[str] = []
@@ -158,7 +159,8 @@ class _Observed(Network[S]):
     def _deliver(self, number: int) -> bool:
         if not self._settling or self.crdt.delta is None or self.carries == "state":
             return super()._deliver(number)
-        message, summary = self.messages[number], self.crdt.delta.summary
+        message = self.messages[number]
+        summary = self.crdt.delta.summary
 
         def seen() -> object:
             return detail(summary(self.states[message.target])), _views(self)
@@ -221,7 +223,8 @@ def _received(network: Network[S], event: Receive) -> Drawn | None:
 
 
 def _mark(network: Network[S], event: Do | Save | Restart | Rewind) -> Mark:
-    lane, clock = event.replica, network.clocks[event.replica]
+    lane = event.replica
+    clock = network.clocks[event.replica]
     if isinstance(event, Do):
         text = f"{call(event.operation, event.arguments)} at {clock + event.ticks}"
         if network.crdt.effect is None:
@@ -290,7 +293,8 @@ def record(
     ``settles`` appends a full exchange between replicas, and ``drains`` appends one step for each
     remaining message of an operation.
     """
-    crdt, names = tracked(crdt), schedule.names
+    crdt = tracked(crdt)
+    names = schedule.names
     steps: list[Step] = []
     doing: Drawn = Band("start")
     log: list[str] = []

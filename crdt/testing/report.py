@@ -243,7 +243,9 @@ def reported(crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast)
     settles = drains = False
     deltas = contrast.deltas
     if isinstance(law, RunLaw) and not contrast.early:
-        settles, drains, deltas = law.settles, law.drains, deltas or law.deltas
+        settles = law.settles
+        drains = law.drains
+        deltas = deltas or law.deltas
     subject = by_deltas(crdt) if contrast.early and law.name == "delta convergence" else crdt
     schedule = replace(schedule, mixed=law.name in {MIXED, BATCH})
     recording = record(subject, schedule, settles=settles, deltas=deltas, drains=drains)
@@ -283,7 +285,8 @@ def reported_unreplayed(
     crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast
 ) -> Report:
     """Build the report of a schedule that cannot be replayed, because the type no longer runs."""
-    recording, headline = outline(crdt, schedule), _headline(crdt, contrast)
+    recording = outline(crdt, schedule)
+    headline = _headline(crdt, contrast)
     report = Report(crdt.name, law.name, law.words, contrast, recording, schedule=schedule)
     return replace(report, headline=headline, remark=STOPPED)
 

@@ -57,8 +57,10 @@ def _beside(
     network: Network[S], form: Form[S], replica: int, events: Sequence[Event]
 ) -> Contrast | None:
     """Apply ``events`` with and without a reload of ``replica``, and compare the views."""
-    crdt, name = network.crdt, network.names[replica]
-    kept, restored = forked(network), _restored(network, form, replica)
+    crdt = network.crdt
+    name = network.names[replica]
+    kept = forked(network)
+    restored = _restored(network, form, replica)
     for steps, event in enumerate(events, 1):
         kept.step(event)
         restored.step(event)

@@ -78,7 +78,8 @@ def agreement(network: Network[S]) -> Watch:
     first: dict[frozenset[int], tuple[int, Any]] = {}
 
     def watch(replica: int) -> Contrast | None:
-        state, seen = network.states[replica], network.seen[replica]
+        state = network.states[replica]
+        seen = network.seen[replica]
         if seen not in first:
             kept = snapshot(view_of(network, replica)) if crdt.has_view else crdt.copy(state)
             first[seen] = replica, kept
@@ -163,7 +164,8 @@ def delta_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
             written[event.replica] = crdt.copy(network.states[event.replica])
     whole = crdt.merged(*network.states)
     network.settle(briefly=schedule.stepwise)
-    left, final = "a when all deltas arrived", network.states[0]
+    left = "a when all deltas arrived"
+    final = network.states[0]
     mismatch = converged(crdt, network) or contrast(
         crdt, left, final, "the merge of all states", whole
     )
@@ -186,7 +188,8 @@ def specification(network: Network[S]) -> Watch:
     def watch(replica: int) -> Contrast | None:
         if crdt.meaning is None or not network.is_causal(replica):
             return None
-        actual, seen = view_of(network, replica), network.seen[replica]
+        actual = view_of(network, replica)
+        seen = network.seen[replica]
         if seen not in expected:
             expected[seen] = crdt.meaning(network.visible(replica))
         wanted = expected[seen]

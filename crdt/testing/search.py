@@ -130,7 +130,10 @@ class _Pass(Generic[S]):
     def __init__(
         self, crdt: Crdt[S], laws: Sequence[Law[S]], schedule: Schedule, *, thorough: bool
     ) -> None:
-        self.crdt, self.laws, self.schedule, self.thorough = crdt, laws, schedule, thorough
+        self.crdt = crdt
+        self.laws = laws
+        self.schedule = schedule
+        self.thorough = thorough
         self.found: dict[str, Breach[S]] = {}
         self.steps = 0
         """The number of events that the current check has seen."""
@@ -156,7 +159,8 @@ class _Pass(Generic[S]):
             )
 
     def _run(self, turns: Sequence[Law[S]], cuts: set[int]) -> None:
-        crdt, schedule = self.crdt, self.schedule
+        crdt = self.crdt
+        schedule = self.schedule
         network = Watched(crdt, schedule.names)
         watches = [
             (law, law.watch(network)) for law in self.laws if type(law) is RunLaw and law.watch
@@ -174,7 +178,8 @@ class _Pass(Generic[S]):
         for law in runs:
             # Many schedules end with all replicas up to date, so half the exchanges start earlier.
             self.steps = max(cuts) if law.settles and max(cuts) % 2 else len(schedule.events)
-            self.blamed, prefix = law, _prefix(schedule, self.steps)
+            self.blamed = law
+            prefix = _prefix(schedule, self.steps)
             with scope(crdt):
                 if law.end is None or self.thorough or len(runs) > 1:
                     self._keep(law, law.holds(crdt, prefix))
@@ -195,7 +200,8 @@ class _Pass(Generic[S]):
 def _cuts(schedule: Schedule, random: Random, most: int) -> set[int]:
     """Choose when to check the laws about states: mostly after an operation, when states differ."""
     does = [at for at, event in enumerate(schedule.events, 1) if type(event) is Do]
-    late, cuts = does[len(does) // 2 :], set()
+    late = does[len(does) // 2 :]
+    cuts = set()
     for _ in range(most):
         anywhere = random.randint(1, len(schedule.events))
         cuts.add(random.choice((does[-1], does[-1], random.choice(late), anywhere)))
@@ -227,7 +233,10 @@ class _Search(Generic[S]):
     def __init__(
         self, crdt: Crdt[S], laws: Sequence[Law[S]], transfers: Transfers[S], long: LongRuns[S]
     ) -> None:
-        self.crdt, self.pending, self.transfers, self.long = crdt, list(laws), transfers, long
+        self.crdt = crdt
+        self.pending = list(laws)
+        self.transfers = transfers
+        self.long = long
         copies = crdt.merges or crdt.form or crdt.restarts or not crdt.has_view
         self.fast = replace(crdt, copy=clone) if copies and crdt.copy is deepcopy else crdt
         self.hasty = True

@@ -42,7 +42,8 @@ class _Refusing(Network[S]):
 
     def _deliver(self, number: int) -> bool:
         target = self.messages[number].target
-        seen, before = self.seen[target], contents(self.crdt, self.states[target])
+        seen = self.seen[target]
+        before = contents(self.crdt, self.states[target])
         delivered = super()._deliver(number)
         if before is not None and before == contents(self.crdt, self.states[target]):
             self.seen[target] = seen

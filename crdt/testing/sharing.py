@@ -63,7 +63,10 @@ class _Merge(Generic[S]):
     """One merge of copies of two named states, with the copies that it received."""
 
     def __init__(self, crdt: Crdt[S], states: dict[str, S], mine: str, theirs: str) -> None:
-        self.crdt, self.states, self.mine, self.theirs = crdt, states, mine, theirs
+        self.crdt = crdt
+        self.states = states
+        self.mine = mine
+        self.theirs = theirs
         self.call = f"merge({mine}, {theirs})"
         self.given = {name: crdt.copy(states[name]) for name in (theirs, mine)}
         self.result = crdt.merge(self.given[mine], self.given[theirs])
@@ -98,7 +101,8 @@ class _Merge(Generic[S]):
 
     def update_sender(self, schedule: Schedule) -> Contrast | None:
         """Check that the sender's later operations leave the result alone."""
-        before, label = self.crdt.copy(self.result), f"{self.call} after changes to {self.theirs}"
+        before = self.crdt.copy(self.result)
+        label = f"{self.call} after changes to {self.theirs}"
         for _, calls in self._updates(self.theirs, self.given[self.theirs], schedule):
             if mismatch := contrast(self.crdt, label, self.result, "before them", before):
                 return replace(mismatch, then=tuple(calls))
@@ -106,7 +110,8 @@ class _Merge(Generic[S]):
 
     def merge_again(self, schedule: Schedule) -> Contrast | None:
         """Check that merging other and newer states into the result leaves the arguments alone."""
-        crdt, sender = self.crdt, self.crdt.copy(self.states[self.theirs])
+        crdt = self.crdt
+        sender = self.crdt.copy(self.states[self.theirs])
         self.result = crdt.merge(self.result, crdt.copy(self.states["c"]))
         if mismatch := self.modified(" and a merge of c into the result"):
             return mismatch

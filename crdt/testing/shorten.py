@@ -245,7 +245,8 @@ def with_short_pauses(schedule: Schedule, breaks: Callable[[Schedule], bool]) ->
 
     for at, event in enumerate(schedule.events):
         if isinstance(event, Pause):
-            passes, fails = 0, event.ticks
+            passes = 0
+            fails = event.ticks
             while fails - passes > 1:
                 # Doubling before bisecting finds the lowest of several limits.
                 ticks = min(2 * passes + 1, (passes + fails) // 2)

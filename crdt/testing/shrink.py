@@ -124,7 +124,8 @@ def _with_another_event(schedule: Schedule, pools: Pools, random: Random) -> Sch
     """Swap two neighboring events, or change the replicas, time or operation of one."""
     events = list(schedule.events)
     at = random.randrange(len(events))
-    event, (chosen, other) = events[at], random.sample(range(schedule.replicas), 2)
+    event = events[at]
+    (chosen, other) = random.sample(range(schedule.replicas), 2)
     way = random.randrange(4)
     if way == 0 and at:
         events[at - 1], events[at] = event, events[at - 1]
@@ -147,7 +148,8 @@ def _with_another_event(schedule: Schedule, pools: Pools, random: Random) -> Sch
 def _walked(schedule: Schedule, breaks: Breaks, pools: Pools) -> Schedule:
     """Return the shortest failing schedule that a seeded random walk from ``schedule`` reaches."""
     random = Random(0)  # noqa: S311 - a reproducible search
-    best, tries = schedule, 0
+    best = schedule
+    tries = 0
     while len(best.events) > _MINIMAL and tries < _TRIES * len(best.events):
         tries += 1
         variant = schedule
@@ -223,7 +225,8 @@ def _distinguished(crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Poo
         for used, number in ranked[:FEW]:
             variant = _assigned(schedule, {(at, position): pool[number]})
             if used < uses[render(value)] and breaks(variant):
-                schedule, value = variant, pool[number]
+                schedule = variant
+                value = pool[number]
                 break
         uses[render(value)] += 1
     return schedule

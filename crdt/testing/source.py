@@ -31,7 +31,8 @@ _REQUIRED = inspect.Parameter.empty
 _NOT_FINITE = frozenset({"nan", "inf", "nanj", "infj"})
 """The words in the ``repr`` of a number that Python reads as undefined names."""
 _LOADS = "__import__('pickle').loads"
-_LONGEST_CALL, _LONGEST_CONTAINER = 20_000, 200_000
+_LONGEST_CALL = 20_000
+_LONGEST_CONTAINER = 200_000
 """Shared parts are written at each use, so an expression can grow exponentially with its depth."""
 
 
@@ -97,7 +98,8 @@ def _scalar(value: Any) -> str | None:  # noqa: ANN401 - any argument
 
 
 def _member(member: Enum) -> str:
-    kind, name = type(member), member.name
+    kind = type(member)
+    name = member.name
     if name not in kind.__members__:  # a combination of flags
         return f"{_name(kind)}({_nested(member.value)})"
     if name.isidentifier() and not iskeyword(name):
@@ -157,7 +159,8 @@ def _constructor_call(value: object) -> str | None:
         given: dict[str, object] = {}
         positional: list[object] = [contents]
     else:
-        positional, hidden = [], _hidden_defaults(value)
+        positional = []
+        hidden = _hidden_defaults(value)
         given = {
             name: getattr(value, name if hasattr(value, name) else f"_{name}")
             for name, parameter in inspect.signature(kind).parameters.items()

@@ -42,9 +42,11 @@ def stamps(*, close: bool = False) -> SearchStrategy[Stamp]:
 
 def elements(*, close: bool = False) -> SearchStrategy[bytes]:
     """Generate origin set elements: the canonical bytes of [kind, cluster, name]."""
-    kinds, names = st.integers(1, 5), st.text(max_size=12)
+    kinds = st.integers(1, 5)
+    names = st.text(max_size=12)
     if close:
-        kinds, names = st.just(1), st.sampled_from("xyz")
+        kinds = st.just(1)
+        names = st.sampled_from("xyz")
     return st.tuples(kinds, clusters(close=close), names).map(pack)
 
 

@@ -188,7 +188,8 @@ class Transfer(Generic[S]):
 
     def __call__(self, mine: S, theirs: S) -> S:
         """Return ``mine`` with the deltas of ``theirs``."""
-        delta, asked = self.delta, list[object]()
+        delta = self.delta
+        asked = list[object]()
         for _ in range(_ENDLESS if self.fallback is None else _LONG_TRANSFER):
             summary = delta.summary(mine)
             if (now := fingerprint(summary)) in (asked if self.fallback is None else asked[-1:]):

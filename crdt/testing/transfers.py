@@ -76,7 +76,8 @@ class _Run(Generic[S]):
     """A network that exchanges deltas, with the events that led to it."""
 
     def __init__(self, search: _Interruptions[S], network: Network[S]) -> None:
-        self.search, self.network = search, network
+        self.search = search
+        self.network = network
         self.events: list[Event] = []
         self.omitted: frozenset[int] = frozenset()
         """The indexes of the events that an earlier state of the third replica has undone."""
@@ -87,7 +88,8 @@ class _Run(Generic[S]):
     def fork(self, *changing: int) -> _Run[S]:
         """Return a run that continues independently, as long as only ``changing`` change."""
         fork = copy(self)
-        fork.network, fork.events = forked(self.network, changing), list(self.events)
+        fork.network = forked(self.network, changing)
+        fork.events = list(self.events)
         self.search.charge(1)
         return fork
 
@@ -105,11 +107,13 @@ class _Run(Generic[S]):
             self.step(Do(replica, call.operation, call.arguments))
         if calls:
             state = self.network.crdt.copy(self.network.states[replica])
-            self.written, self._expected = self.written | {replica: state}, []
+            self.written = self.written | {replica: state}
+            self._expected = []
 
     def packets(self, source: int, target: int) -> Iterator[int]:
         """Pull until the summary repeats; yield the count after each packet that changed it."""
-        summary, states = self.search.summary, self.network.states
+        summary = self.search.summary
+        states = self.network.states
         asked = [fingerprint(summary(states[target]))]
         for number in range(1, delta_rounds(len(self.network.done))):
             self.step(Pull(source, target))
@@ -125,7 +129,8 @@ class _Run(Generic[S]):
 
     def finish(self, target: int, first: int) -> None:
         """Let ``target`` pull from ``first``, and from the others if its view is still wrong."""
-        crdt, states = self.network.crdt, self.network.states
+        crdt = self.network.crdt
+        states = self.network.states
         self.search.last = self
         if not self._expected:  # forks share the list until one of them writes
             self._expected.append(crdt.merged(*self.written.values()))
@@ -159,10 +164,13 @@ class _Interruptions(Generic[S]):
 
     def __init__(self, crdt: Crdt[S], history: History, replicas: int) -> None:
         assert crdt.delta is not None  # noqa: S101 - only such types have the laws
-        self.crdt, self.history, self.summary = crdt, history, crdt.delta.summary
+        self.crdt = crdt
+        self.history = history
+        self.summary = crdt.delta.summary
         self.random = random = Random(history.seed)  # noqa: S311 - a reproducible search
         calls = [event for event in history.calls.events if isinstance(event, Do)]
-        self.calls, self.spare = calls[:-SPARE], calls[-SPARE:]
+        self.calls = calls[:-SPARE]
+        self.spare = calls[-SPARE:]
         self.roles = list(range(min(replicas, 2 if crdt.server else 3)))
         # `delta is state` sends from a to b, but a server may perform no operations.
         if crdt.server or (not history.long and random.randrange(2)):
@@ -180,7 +188,8 @@ class _Interruptions(Generic[S]):
         self.followed: list[int] = []
         """The indexes of the events with which the third replica followed the writer."""
         self.tried: set[object] = set()
-        self.work, self.weight = 0.0, 1.0
+        self.work = 0.0
+        self.weight = 1.0
         self.partial = False
         """Whether the reader's transfer took several packets."""
         self.start: int | None = None
@@ -200,8 +209,10 @@ class _Interruptions(Generic[S]):
         self.start = len(run.events)
         source = self.writer
         if self.lagging and self.random.randrange(5) == 0:
-            run, source = self._rewound(run, self.random.choice(self.lagging)), self.thirds[0]
-            self.lagging, self.upkeep = [(run.network.states[source], len(run.events))], []
+            run = self._rewound(run, self.random.choice(self.lagging))
+            source = self.thirds[0]
+            self.lagging = [(run.network.states[source], len(run.events))]
+            self.upkeep = []
         points = [
             run.fork(self.reader)
             for number in run.packets(source, self.reader)
@@ -231,7 +242,9 @@ class _Interruptions(Generic[S]):
 
     def _perform(self, run: _Run[S], done: int) -> None:
         """Let the writer perform the other operations, with stops for the other replicas."""
-        random, total, long = self.random, len(self.calls), self.history.long
+        random = self.random
+        total = len(self.calls)
+        long = self.history.long
         stops = {*range(total - _RECENT, total + 1), *random.choices(range(total), k=2)}
         # The reader follows for a while, so that its old packets can arrive again.
         grown = self.history.grown
@@ -243,11 +256,13 @@ class _Interruptions(Generic[S]):
             sizes = {grown, *(limit + 1 for limit in limits)}
             sizes |= {limit for limit in limits if random.randrange(3) == 0}
             if random.randrange(3):  # the reader stays a stranger to the writer
-                stops, contacts = {total}, set()
+                stops = {total}
+                contacts = set()
         for stop in sorted(count for count in stops | contacts | sizes if done < count <= total):
             self.weight = 1 + (done + stop) / 2 / _DOUBLING
             run.write(self.writer, self.calls[done:stop])
-            done, self.weight = stop, 1 + stop / _DOUBLING
+            done = stop
+            self.weight = 1 + stop / _DOUBLING
             if stop in sizes and (stop == grown or not self.spent()):
                 self.start = len(run.events)
                 run.fork(self.reader).finish(self.reader, self.writer)
@@ -269,7 +284,8 @@ class _Interruptions(Generic[S]):
 
     def _rewound(self, run: _Run[S], earlier: tuple[S, int]) -> _Run[S]:
         """Fork ``run`` as if the third replica had stopped following at an ``earlier`` state."""
-        fork, (state, events) = run.fork(self.reader), earlier
+        fork = run.fork(self.reader)
+        (state, events) = earlier
         fork.network.states[self.thirds[0]] = state
         fork.omitted |= {index for index in self.followed if index >= events}
         if self.upkeep:
@@ -279,7 +295,9 @@ class _Interruptions(Generic[S]):
 
     def _interrupted(self, point: _Run[S]) -> Iterator[tuple[_Run[S], int]]:
         """Yield a run for each interruption, with the replica that it may have damaged."""
-        random, reader, writer = self.random, self.reader, self.writer
+        random = self.random
+        reader = self.reader
+        writer = self.writer
         self._is_new(point.network.states[reader])
         held = {
             _key(message.content.delta): number
@@ -326,7 +344,8 @@ class Transfers(Generic[S]):
     """Deals out histories in proportion to the ordinary schedules, and searches them."""
 
     def __init__(self, crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int) -> None:
-        self._replicas, self._partial = replicas, False
+        self._replicas = replicas
+        self._partial = False
         self._sources = {
             is_long: histories(crdt, pools, longest, seed, long=is_long) for is_long in _EARNED
         }

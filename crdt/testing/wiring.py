@@ -73,7 +73,9 @@ def _delta_laws(crdt: Crdt[S]) -> frozenset[str]:
 
 def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]:
     """Yield each function of the description, with the arguments that the kit passes."""
-    delta, form, deltas = crdt.delta, crdt.form, _delta_laws(crdt)
+    delta = crdt.delta
+    form = crdt.form
+    deltas = _delta_laws(crdt)
     yield _Function("`new`", crdt.new, ("name",), _ALL if operations else frozenset({"neutral"}))
     yield _Function("`merge`", crdt.merge, ("mine", "theirs"))
     yield _Function("`view`", crdt.view, ("state",))
@@ -138,7 +140,8 @@ def check_operations(crdt: Crdt[S]) -> None:
 
 def _changes_replica(crdt: Crdt[S], calls: Iterable[Do], done: list[Do]) -> bool:
     """Return whether ``calls`` change the view of one replica; ``done`` gets those that began."""
-    idle, busy = crdt.new("a"), crdt.new("a")
+    idle = crdt.new("a")
+    busy = crdt.new("a")
     for do in calls:
         done.append(do)
         busy = crdt.perform(do.operation, busy, At("a", len(done)), do.arguments)
@@ -199,7 +202,8 @@ def check_changes(crdt: Crdt[S], pools: Pools) -> None:
 
 
 def _signature_mistake(wired: _Function) -> str | None:
-    function, wanted = unwrapped(wired.function), ", ".join(wired.parameters)
+    function = unwrapped(wired.function)
+    wanted = ", ".join(wired.parameters)
     if not callable(function):
         return f"{wired.label} is {short(function, 32)}; pass a function of ({wanted})"
     if inspect.iscoroutinefunction(function):
@@ -211,7 +215,8 @@ def _signature_mistake(wired: _Function) -> str | None:
     try:
         signature.bind(*wired.parameters)
     except TypeError:
-        name, takes = getattr(function, "__name__", "it"), ", ".join(signature.parameters)
+        name = getattr(function, "__name__", "it")
+        takes = ", ".join(signature.parameters)
         fix = f"pass `lambda {wanted}: ...`"
         if name != "<lambda>":
             fix = f"pass `lambda {wanted}: {name}({'...' if takes else ''})`"
@@ -223,7 +228,8 @@ class _Trial(Generic[S]):
     """Calls each function on the first states of two replicas."""
 
     def __init__(self, crdt: Crdt[S], pools: Pools) -> None:
-        self.crdt, self.pools = crdt, pools
+        self.crdt = crdt
+        self.pools = pools
         self.copies = crdt.merges or (bool(crdt.restarts) and not crdt.form) or not crdt.has_view
         self.copies |= callable(crdt.batch)
         self.first = typical_replica(crdt)
@@ -243,7 +249,8 @@ class _Trial(Generic[S]):
 
     def start(self) -> None:
         """Detect a class, such as ``set``, that takes the replica's name for its contents."""
-        crdt, new = self.crdt, cast("Callable[..., S]", self.crdt.new)
+        crdt = self.crdt
+        new = cast("Callable[..., S]", self.crdt.new)
         if (
             isinstance(new, type)
             and not crdt.agree(new("a"), new("b"))
@@ -256,7 +263,8 @@ class _Trial(Generic[S]):
 
     def load(self) -> None:
         """Detect a ``form.load`` that returns nothing."""
-        form, state = self.crdt.form, self.crdt.new("a")
+        form = self.crdt.form
+        state = self.crdt.new("a")
         if form and not isinstance(state, _IMMUTABLE) and form.load(form.dump(state)) is None:
             text = (
                 "`form.load` returned None; it must return a state, given the result of `form.dump`"
@@ -268,7 +276,8 @@ class _Trial(Generic[S]):
 
         This runs before the search, whose first schedules would fill that data and hide the effect.
         """
-        crdt, clock = self.crdt, count(1)
+        crdt = self.crdt
+        clock = count(1)
         if isinstance(crdt.new("a"), int | float | str | bytes):  # a scalar has nothing to share
             return
         for first, second, at in product(self.pools, self.pools, (0, -1)):
@@ -294,7 +303,8 @@ class _Trial(Generic[S]):
 
     def separate(self) -> None:
         """Detect a copy that follows its original, as the ``deepcopy`` of a handle does."""
-        crdt, random = self.crdt, Random(0)  # noqa: S311 - reproducible
+        crdt = self.crdt
+        random = Random(0)  # noqa: S311 - reproducible
         if not self.copies and crdt.form is None:
             return
         state = crdt.new("a")
@@ -320,7 +330,8 @@ class _Trial(Generic[S]):
     def handles(self) -> None:
         """Detect a comparison of handles, which differ for any two replicas."""
         crdt = self.crdt
-        state, other = crdt.new("a"), crdt.new("a")
+        state = crdt.new("a")
+        other = crdt.new("a")
         if not is_handle(state) or state == other:
             return
         if not crdt.has_view and not crdt.same(state, other):
@@ -348,7 +359,8 @@ class _Trial(Generic[S]):
         return copy
 
     def _comparable(self, state: S, twin: S) -> None:
-        crdt, view = self.crdt, self.crdt.view(state)
+        crdt = self.crdt
+        view = self.crdt.view(state)
         kind = type(view).__name__
         if _by_identity(view) and not crdt.agree(state, twin):
             text = f"`view` returned a {kind}, which compares by identity; return plain data"
@@ -361,7 +373,8 @@ class _Trial(Generic[S]):
 
     def _next(self, label: str, function: Callable[..., Any], state: S, *rest: object) -> S:
         """Call a function that must produce the next state."""
-        crdt, laws = self.crdt, _delta_laws(self.crdt) if label == "`delta.apply`" else _ALL
+        crdt = self.crdt
+        laws = _delta_laws(self.crdt) if label == "`delta.apply`" else _ALL
         before = snapshot(crdt.view(state))
         result = self._synchronous(label, function, state, *rest)
         if isinstance(function, InPlace):
@@ -407,7 +420,8 @@ class _Trial(Generic[S]):
         return isinstance(result, type(state))
 
     def _emit(self, name: str, state: S, at: At, arguments: list[object]) -> tuple[S, object]:
-        crdt, run = self.crdt, self.crdt.operations[name].run
+        crdt = self.crdt
+        run = self.crdt.operations[name].run
         label = f"the operation {name!r}"
         if crdt.effect is None:
             return self._next(label, run, state, at, *arguments), None

@@ -139,7 +139,8 @@ class Agent:
     @fatal("switching to new credentials")
     def use(self, credentials: Credentials) -> None:
         """Switch to new credentials and re-sign the current head immediately."""
-        now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
+        now = self._clock.monotonic()
+        wall_ns = self._clock.wall_ns()
         self.replica.own.signer = credentials.signer()
         self.perform(self.replica.trust(credentials.trust_store(self._clock.wall_ns), now, wall_ns))
         self.perform(self.replica.reissue_now(wall_ns))
@@ -147,7 +148,8 @@ class Agent:
 
     def learn(self, decisions: Collection[Decision]) -> None:
         """Verify and apply decisions from an operator or the checkpoint."""
-        now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
+        now = self._clock.monotonic()
+        wall_ns = self._clock.wall_ns()
         self.perform(self.replica.learn(decisions, now, wall_ns))
 
     @fatal("restoring the clusters' identities")

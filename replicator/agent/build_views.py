@@ -54,8 +54,12 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
     can_send: CanSend,
 ) -> Views:
     """Create the views that back the operator API and health checks."""
-    replica, links, publisher = agent.replica, agent.links, agent.publisher
-    sessions, leadership, imports = replica.sessions, agent.leadership, local.imports
+    replica = agent.replica
+    links = agent.links
+    publisher = agent.publisher
+    sessions = replica.sessions
+    leadership = agent.leadership
+    imports = local.imports
     clusters = ClusterViews(
         config,
         replica.own,

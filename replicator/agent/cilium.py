@@ -41,7 +41,9 @@ class CiliumCheck:
     """Resolves ``target.fallback: auto``, and warns about ``true`` on Cilium."""
 
     def __init__(self, inventory: Inventory, clock: Clock, reroute: Callable[[], None]) -> None:
-        self._inventory, self._clock, self._reroute = inventory, clock, reroute
+        self._inventory = inventory
+        self._clock = clock
+        self._reroute = reroute
         self._automatic = inventory.settings.fallback == "auto"
         self._found: bool | None = None
         self._error = ""

@@ -147,7 +147,8 @@ async def open_lease(
     namespace = environ.get("POD_NAMESPACE", "")
 
     async def patch(pod: str, role: str | None) -> None:
-        labels, cost = {ROLE_LABEL: role}, {_DELETION_COST: "1" if role == LEADER else None}
+        labels = {ROLE_LABEL: role}
+        cost = {_DELETION_COST: "1" if role == LEADER else None}
         try:
             await source.label_pod(namespace, pod, labels, cost)
         except ApiRefusedError as error:

@@ -37,7 +37,9 @@ class ExpiryNotices:
         clock: Clock,
         record: RecordEvent | None = None,
     ) -> None:
-        self._problems, self._clock, self._record = problems, clock, record
+        self._problems = problems
+        self._clock = clock
+        self._record = record
         self._logged_at: dict[Problem, float] = {}
         self._unrecorded: set[Problem] = set()
 
@@ -53,7 +55,8 @@ class ExpiryNotices:
             await self._clock.sleep(delay)
 
     async def _announce(self) -> None:
-        now, problems = self._clock.monotonic(), self._problems()
+        now = self._clock.monotonic()
+        problems = self._problems()
         self._logged_at = {
             problem: at for problem, at in self._logged_at.items() if now - at < _REPEAT_SECONDS
         }

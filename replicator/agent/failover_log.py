@@ -78,7 +78,8 @@ class FailoverLog:
 
     def review(self) -> None:
         """Log a failover that has ended; called on every tick."""
-        failover, now = self._failover, self._clock.monotonic()
+        failover = self._failover
+        now = self._clock.monotonic()
         if failover is None or failover.in_flight or now - failover.ended < _QUIET_SECONDS:
             return
         self._failover = None

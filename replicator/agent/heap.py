@@ -31,7 +31,8 @@ def keep_trimmed() -> None:
     ``MALLOC_ARENA_MAX`` is set. Trimming skips the top of a thread's own heap, so each thread would
     keep the largest block that it has freed. The GIL already serializes most allocations.
     """
-    libc, loop = ctypes.CDLL(None), asyncio.get_running_loop()
+    libc = ctypes.CDLL(None)
+    loop = asyncio.get_running_loop()
     trim = getattr(libc, "malloc_trim", None)
     if trim is None:
         return

@@ -93,7 +93,8 @@ class ImportPipeline:
         self._source, self._target = clusters
         self._mode = config.target.form
         self._others = others
-        self._clock, self._next_crd_poll = clock, clock.monotonic()
+        self._clock = clock
+        self._next_crd_poll = clock.monotonic()
         self.queue: WorkQueue[ServiceKey] = WorkQueue(
             clock, concurrency=Concurrency(config.target.max_concurrent_writes)
         )
@@ -128,7 +129,8 @@ class ImportPipeline:
             restored=restored,
             shadow=_shadow_of(config, self._target, clock, metrics),
         )
-        self.inventory, self.router = self.planner.inventory, self.planner.router
+        self.inventory = self.planner.inventory
+        self.router = self.planner.router
         self.shadow = self.planner.renderer if isinstance(self.planner.renderer, Shadow) else None
         self.cilium = CiliumCheck(self.inventory, clock, self.write_all)
         self.started = False
@@ -236,7 +238,8 @@ class ImportPipeline:
     async def _queue_listed(self) -> None:
         """Queue the shared services among those that changed before the first plan."""
         while self._listed:
-            keys, self._listed = self._listed, {}
+            keys = self._listed
+            self._listed = {}
             for number, key in enumerate(keys, 1):
                 self.defects.attempt("rerouting", key, partial(self._queue_if_shared, key))
                 if number % _QUEUED_PER_STEP == 0:

@@ -171,7 +171,8 @@ class Lifecycle:
         if not isinstance(dialer, TlsDialer):  # A simulation injects ``second_dial`` instead.
             await asyncio.Event().wait()
             return
-        config, clock = self._config, self._clock
+        config = self._config
+        clock = self._clock
         responder = ProbeResponder(
             clock,
             self._surroundings.dial,

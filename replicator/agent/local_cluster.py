@@ -100,7 +100,8 @@ class LocalCluster:
     def watches(self) -> Works:
         """Return the watch coroutines that notify the controllers of cluster changes."""
         writer = self.imports.writer
-        owned, usable = self.imports.owned_changed, discard if writer is None else writer.usable
+        owned = self.imports.owned_changed
+        usable = discard if writer is None else writer.usable
         if self.target is self.source:
             return [self.source.run(self._local_changed, owned, usable)]
         works: Works = [self.source.run(self._local_changed, discard)]

@@ -41,7 +41,9 @@ class MtuTests:
             # Opt-outs are unknown until the local Services are listed.
             return scope() if router.inventory.listed else Scope("the agent is starting")
 
-        self.packets, self._links, self._clock = packets, links, clock
+        self.packets = packets
+        self._links = links
+        self._clock = clock
         self._peers = PeerPaths(links.round_trips, clock)
         rng = Random(instance)  # noqa: S311 - it only chooses endpoints
         targets = ReportingSource(router)
@@ -71,7 +73,8 @@ class MtuTests:
         links: dict[int, str] = {}
         while True:
             await self._clock.sleep(_LINK_POLL_SECONDS)
-            before, links = links, self._links.clusters_by_link()
+            before = links
+            links = self._links.clusters_by_link()
             for number in links.keys() - before.keys():
                 self.start_again(links[number])
 

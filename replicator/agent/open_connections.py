@@ -28,7 +28,8 @@ class OpenConnections:
         metrics: Metrics,
         probes: Probes,
     ) -> None:
-        router, self._keep = imports.router, imports.defects.keep
+        router = imports.router
+        self._keep = imports.defects.keep
         self._dispatcher = Dispatcher(router, store, clock, imports.queue)
         self._coverage = Coverage()
         self.census = Census(router, self._dispatcher, nodes, self._coverage, clock)

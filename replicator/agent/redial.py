@@ -15,7 +15,8 @@ from dataclasses import dataclass
 REDIAL_SECONDS = 1.0
 _FIRST_SECONDS = 0.25
 """Maximum delay before redialling a lost link."""
-_TIMEOUT_SECONDS, _LONGEST_TIMEOUT_SECONDS = 1.0, 5.0
+_TIMEOUT_SECONDS = 1.0
+_LONGEST_TIMEOUT_SECONDS = 5.0
 _REFUSED_CAP_SECONDS = 60.0
 _FOREIGN_SECONDS = 3.0
 _MAX_REFUSALS = 6

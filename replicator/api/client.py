@@ -99,7 +99,8 @@ def _error_from(address: Address, status: int, body: bytes) -> ReplicatorError:
     try:
         payload = json.loads(body)["error"]
         code = ForeignCode(str(payload["code"]))
-        message, cure = str(payload["message"]), str(payload["cure"])
+        message = str(payload["message"])
+        cure = str(payload["cure"])
     except (ValueError, KeyError, TypeError, RecursionError):
         return _not_an_agent(address, f"HTTP {status}")
     text = f"the agent on {address} responded: {message}"

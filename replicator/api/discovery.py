@@ -34,7 +34,8 @@ from replicator.errors import UnreachableError
 from replicator.formats import Json
 
 _PATHS = "/prometheus, or POST to /v3/discovery:endpoints"
-_GRACE_SECONDS, _WRITE_SECONDS = 1.0, 10.0
+_GRACE_SECONDS = 1.0
+_WRITE_SECONDS = 10.0
 _BODY_LIMIT = 1 << 20
 _LABEL = "__meta_replicator_"
 _REMEMBERED = 200_000
@@ -172,7 +173,8 @@ class DiscoveryServer(Site):
     def _assignments(self, chosen: Selection, resources: Iterable[str]) -> Iterator[Json]:
         """Render the resources of one service, reading its route only once."""
         items = list(self._views.state.routed(chosen))
-        hosts, default = routed_hosts(items, self._cluster), default_port(items, self._cluster)
+        hosts = routed_hosts(items, self._cluster)
+        default = default_port(items, self._cluster)
         ports = {"", *port_names(hosts)}
         for resource in resources:
             matching = hosts if _parse_resource(resource)[1] in ports else ()

@@ -20,9 +20,11 @@ def endpoint_history(views: AgentViews, key: ServiceKey, address: str | None) ->
     """Return what happened to a service's endpoints, or to those with one address."""
     feed = views.feed
     changes = list(islice(feed.newest_first(key, address), MOST_CHANGES + 1))
-    since, truncated = str(feed.since), feed.truncated
+    since = str(feed.since)
+    truncated = feed.truncated
     if len(changes) > MOST_CHANGES:
-        since, truncated = changes.pop()["committed_at"], True
+        since = changes.pop()["committed_at"]
+        truncated = True
     changed = {_identity(change["item"]) for change in changes}
     unchanged = [
         item

@@ -43,7 +43,8 @@ class EventBuffer(Generic[T]):
         """
         self._run = run
         self._show = show
-        self._limit, self._size = limit, size
+        self._limit = limit
+        self._size = size
         self._kept: deque[T] = deque()
         self._sizes: deque[int] = deque()
         self._bytes = 0

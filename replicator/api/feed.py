@@ -64,7 +64,8 @@ class Feed(EventBuffer[Committed]):
 
         ``elements`` is the origin's new state, which tells whether a removal has a tombstone.
         """
-        now, events = self._clock.wall_ns(), []
+        now = self._clock.wall_ns()
+        events = []
         for change in changes[-self._limit :]:
             cause: Cause = "published"
             if forgotten:
@@ -119,7 +120,8 @@ class Feed(EventBuffer[Committed]):
         value = before if after is None else after
         if key is None or value is None or kind != ENDPOINT:
             return None
-        endpoint, allowed = endpoint_of(element, value), self._allowed.of(origin)
+        endpoint = endpoint_of(element, value)
+        allowed = self._allowed.of(origin)
         seen = may_be_visible(endpoint.address, allowed.networks)
         if not seen or not allowed.offers_in(key.namespace):
             return None

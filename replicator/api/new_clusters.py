@@ -25,6 +25,7 @@ def _looks_mistyped(name: str, other: str) -> bool:
     if name.translate(_WITHOUT_NUMBERS) == other.translate(_WITHOUT_NUMBERS):
         return False
     while name and name[:1] == other[:1]:
-        name, other = name[1:], other[1:]
+        name = name[1:]
+        other = other[1:]
     swapped = name[1:2] + name[:1] + name[2:]
     return other in {name[1:], swapped} or other[1:] in {name, name[1:]}

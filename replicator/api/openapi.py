@@ -55,7 +55,8 @@ def of_query(
     path: str, query: Query, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> Operation:
     """Build the GET operation for a query from its handler's docstring and return type."""
-    about, answer = str(query.ask.__doc__), get_type_hints(query.ask)["return"]
+    about = str(query.ask.__doc__)
+    answer = get_type_hints(query.ask)["return"]
     if get_origin(answer) is Iterator:
         answer = Rows[get_args(answer)[0]]  # type: ignore[misc]  # made at run time
     return Operation(path, handler, about, answer, query.parameters)

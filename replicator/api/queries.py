@@ -164,7 +164,8 @@ AT = Parameter("cluster", LABEL, "The cluster whose agent serves the query.", ne
 
 def read(parameters: tuple[Parameter, ...], pairs: QueryString) -> Params:
     """Validate a query string, raising :class:`BadRequestError` for an invalid parameter."""
-    allowed, chosen = {parameter.name: parameter.kind for parameter in parameters}, dict[str, str]()
+    allowed = {parameter.name: parameter.kind for parameter in parameters}
+    chosen = dict[str, str]()
     for name, value in pairs:
         if name not in allowed:
             takes = f"use {', '.join(allowed)}" if allowed else "this path takes no parameters"
@@ -266,7 +267,8 @@ def _policies(views: AgentViews, _: Params) -> Rows[compat.PolicyRow]:
 
 def _impact(views: AgentViews, params: Params) -> Impact:
     """The services whose clients in this cluster would be affected by an outage or drain."""
-    scenario, last = params.get("scenario", OUTAGE), bool(int(params.get("last", 0)))
+    scenario = params.get("scenario", OUTAGE)
+    last = bool(int(params.get("last", 0)))
     what = WhatIf(params["cluster"], scenario, params.get("service", ""), last)
     return views.drains.impact(what, params.get("after", ""))
 

@@ -18,7 +18,8 @@ _BATCH_SIZE = 500
 """Items encoded per event loop iteration."""
 _LONG_SECONDS = 0.005
 """Only slower batches are followed by a timed pause, because timers slow down short lists."""
-ITEMS, BARE = (b'{"items":[', b"\n]}\n"), (b"[", b"\n]\n")
+ITEMS = (b'{"items":[', b"\n]}\n")
+BARE = (b"[", b"\n]\n")
 """The opening and closing bytes of a list."""
 
 

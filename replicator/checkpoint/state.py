@@ -58,7 +58,8 @@ class AgentState:
                 decision for decision in self._rejected if decision.topic not in table
             ]
             kept = sorted((*table.values(), *self._rejected), key=lambda decision: decision.topic)
-            self._table, self._sorted = table, tuple(kept)
+            self._table = table
+            self._sorted = tuple(kept)
         return Checkpoint(
             decisions=self._sorted,
             history=tuple(self.decisions.replaced),

@@ -106,7 +106,8 @@ def _node_conflicts(
 ) -> Iterator[str]:
     conflicts: list[str] = []
     for exporter, importer in (pair, pair[::-1]):
-        own, theirs = ranges[exporter], ranges[importer]
+        own = ranges[exporter]
+        theirs = ranges[importer]
         published = {Advertise.NODES: own.internal, Advertise.NODES_EXTERNAL: own.external}
         used = theirs.internal + theirs.external + theirs.pod_cidrs
         conflicts += overlaps(published.get(modes[exporter], ()), used)

@@ -149,7 +149,8 @@ def _check_moves(ctx: typer.Context, result: DecisionResult, agent: str, what: W
     except ReplicatorError as error:
         result["notes"].append(f"could not check which clients move: {error.message}")
         impact = result_of(what, {})
-    unmoved, named = impact["unmoved"], {gap["cluster"] for gap in result.get("unconfirmed", ())}
+    unmoved = impact["unmoved"]
+    named = {gap["cluster"] for gap in result.get("unconfirmed", ())}
     result |= {"unmoved": unmoved, "unchecked": impact["unchecked"], "checked": impact["checked"]}
     result["notes"] += unmoved_notes(unmoved, what.cluster)
     result["notes"] += lost_name_notes(losing_names(impact), what.cluster)
@@ -308,7 +309,8 @@ def drain(  # noqa: PLR0913 - the options of a command
         evacuate=evacuate,
         close_after=close_connections_after,
     )
-    result, spared = outcome.response, None if evacuate else cluster
+    result = outcome.response
+    spared = None if evacuate else cluster
     unclosed = close_connections_after is not None and not outcome.delayed
     if unclosed:
         result["notes"].append(_DELAY_REJECTED)

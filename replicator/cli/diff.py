@@ -119,7 +119,8 @@ def diff(
     first, second = _open(first_name, agent), _open(second_name, agent)
     _read_agents(first, second, agent)
     comparison = Comparison(first, second, began)
-    rows, limits = list(comparison.rows()), comparison.limits
+    rows = list(comparison.rows())
+    limits = comparison.limits
     if output not in PEOPLE:
         show_document({"items": rows, "complete": not limits, "notes": limits}, output)
     elif rows:

@@ -179,11 +179,13 @@ def doctor(
     that no remote endpoint lies inside its pod CIDRs, and that its NetworkPolicies admit traffic
     to and from other clusters. Agent pods that keep crashing there are reported too.
     """
-    context, namespace = ctx.meta.get("kube_context"), ctx.meta.get("kube_namespace")
+    context = ctx.meta.get("kube_context")
+    namespace = ctx.meta.get("kube_namespace")
     with explaining_crashes(context, namespace) if namespace else nullcontext():
         statuses, coverage = _diagnose_all(agent)
     findings = examine(statuses)
-    policies, local = _check_policies(ctx, agent, statuses), list(statuses)[:1]
+    policies = _check_policies(ctx, agent, statuses)
+    local = list(statuses)[:1]
     if policies:
         findings |= dict.fromkeys(policies.findings(complete=output is Format.WIDE), local)
     if namespace:

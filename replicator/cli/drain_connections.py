@@ -68,7 +68,8 @@ def wait_for_closing(
         client = connect(agent, name)
         return open_connections.count(client, str(drain["cluster"]), drain["service"] or "")
 
-    incomplete, shown = 0, ""
+    incomplete = 0
+    shown = ""
     while True:
         with ThreadPoolExecutor(_CONCURRENCY) as pool:
             counts = dict(zip(clusters, pool.map(count, clusters), strict=True))
@@ -107,7 +108,9 @@ def _remaining(rows: Sequence[OpenConnections]) -> str:
 
 def describe(counts: Mapping[str, CountedConnections], drained: str) -> list[str]:
     """Say how many connections remain in each cluster, and where that is unknown."""
-    notes, unable, empty = list[str](), dict[str, list[str]](), list[str]()
+    notes = list[str]()
+    unable = dict[str, list[str]]()
+    empty = list[str]()
     for name, count in counts.items():
         if count["node_agents"] is False:
             unable.setdefault(count["uncounted"][0]["reason"], []).append(name)

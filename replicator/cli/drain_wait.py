@@ -27,17 +27,21 @@ def wait_for(agent: str, drain: TakenDecision, seconds: float) -> WaitKeys:
     """Wait up to ``seconds`` for every reachable cluster, printing progress to standard error."""
     rows = sorted(connect(agent).items("clusters"), key=lambda row: not row["self"])
     confirmations = Confirmations(drain, [str(row["cluster"]) for row in rows])
-    deadline, print_at, shown = time.monotonic() + seconds, 0.0, ""
+    deadline = time.monotonic() + seconds
+    print_at = 0.0
+    shown = ""
     while True:
         answers = _poll(agent, drain, confirmations.to_ask(), confirmations.relay)
         for name in confirmations.note(answers):
             show_note(f"{name} has written the drain")
-        now, waiting = time.monotonic(), confirmations.waiting
+        now = time.monotonic()
+        waiting = confirmations.waiting
         if not waiting or now >= deadline:
             return confirmations.result()
         line = "waiting for " + listed([f"{name} ({why})" for name, why in waiting.items() if why])
         if line != shown and now >= print_at:
-            print_at, shown = now + _PROGRESS_SECONDS, line
+            print_at = now + _PROGRESS_SECONDS
+            shown = line
             show_note(line)
         time.sleep(_POLL_SECONDS)
 

@@ -72,7 +72,8 @@ def parse_subject(text: str) -> tuple[str, str, str | None]:
 
 def _check_policies(ctx: typer.Context, agent: str, document: ExplainResult) -> PolicyReport | None:
     """Check whether the clients may reach the remote clusters of an explanation's routes."""
-    here, service = str(document["cluster"]), service_name(document)
+    here = str(document["cluster"])
+    service = service_name(document)
     clusters = {row["cluster"] for route in document.get("routes", ()) for row in route["clusters"]}
     routes = {(here, service, cluster) for cluster in clusters - {here}}
     report = check_policies(ctx, agent, routes) if routes else None
@@ -95,8 +96,10 @@ def _name_skipped_addresses(agent: str, document: ExplainResult) -> None:
         if not isinstance(answer, ReplicatorError):
             theirs = answer.get("cause") or {}
             if (theirs.get("step"), theirs.get("clusters")) == (Step.ADDRESSES, [cluster]):
-                cause["step"], cause["clusters"] = theirs["step"], theirs["clusters"]
-                cause["message"], cause["cure"] = theirs["message"], theirs["cure"]
+                cause["step"] = theirs["step"]
+                cause["clusters"] = theirs["clusters"]
+                cause["message"] = theirs["message"]
+                cause["cure"] = theirs["cure"]
                 return
 
 

@@ -34,7 +34,8 @@ def complete_cause(agent: str, document: ExplainResult) -> None:
     answers = _explanations(agent, document, heard)
     missing = sorted(silences.keys() - answers.keys())
     coverage = coverage_of(dict.fromkeys(missing, UnreachableError("its agent did not answer")))
-    document["complete"], document["unchecked"] = coverage["complete"], coverage["unchecked"]
+    document["complete"] = coverage["complete"]
+    document["unchecked"] = coverage["unchecked"]
     if names := listed(missing):
         note = f"{names} did not answer, so a failed export there would not be shown"
         document["notes"].append(note)

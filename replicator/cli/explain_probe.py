@@ -61,7 +61,8 @@ def _zone_rows(results: list[ProbeResult]) -> list[Json]:
 
 
 def _mtu_line(test: MtuResult) -> str:
-    start, size = f"MTU to {test['cluster']}:", test["size"]
+    start = f"MTU to {test['cluster']}:"
+    size = test["size"]
     if test["result"] == "black_hole":
         node = f" on node {test['node']}" if test["node"] else ""
         sizes = black_hole(test)

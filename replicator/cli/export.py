@@ -55,7 +55,8 @@ def export(
     """
     from replicator.api.discovery import prometheus  # noqa: PLC0415  Slow to import.
 
-    client, parts = connect(agent, at), (service or "").split("/", 2)
+    client = connect(agent, at)
+    parts = (service or "").split("/", 2)
     chosen = selection(service and "/".join(parts[:2]), None)
     items = list(client.routed(chosen))
     for warning in () if items else unknown_names(client, chosen):
@@ -95,7 +96,8 @@ def _assignment(resource: str, items: Iterable[Json], local: str) -> Json:
     from replicator.api import eds  # noqa: PLC0415  Slow to import.
 
     items = list(items)
-    hosts, default = eds.routed_hosts(items, local), eds.default_port(items, local)
+    hosts = eds.routed_hosts(items, local)
+    default = eds.default_port(items, local)
     ports = sorted(eds.port_names(hosts))
     if len(ports) > 1:
         warn(

@@ -63,7 +63,8 @@ _CAUSES = {
 _TITLES = ("SERVICE", "CLIENTS IN", "VIA", "EFFECT", "NOW", "AFTERWARDS", "READY/MIN")
 _MOST_PAGES = 10_000
 _WIDTH = 80
-_POLL_SECONDS, _MOST_POLLS = 0.5, 20
+_POLL_SECONDS = 0.5
+_MOST_POLLS = 20
 
 
 def _corrected(row: ImpactRow) -> ImpactRow:
@@ -78,7 +79,8 @@ def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[ImpactItem],
 
     An empty ``cluster`` is that of the agent.
     """
-    client, after = connect(agent, cluster or None), ""
+    client = connect(agent, cluster or None)
+    after = ""
     rows: list[ImpactItem] = []
     for _ in range(_MOST_PAGES):
         query = what._asdict() | {"last": int(what.last), "after": after}
@@ -104,7 +106,8 @@ def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[ImpactItem],
 
 def _let_writes_finish(agent: str, cluster: str, what: WhatIf) -> None:
     """Wait while a cluster's rerouting advances, because a prediction competes with it for CPU."""
-    client, before = connect(agent, cluster), None
+    client = connect(agent, cluster)
+    before = None
     query = {"cluster": what.cluster, "service": what.service, "order": 0}
     for _ in range(_MOST_POLLS):
         pending = client.drain_progress(query).get("pending")
@@ -142,7 +145,8 @@ def result_of(what: WhatIf, predictions: Predictions) -> ImpactResult:
     """Combine the clusters' predictions."""
     items: list[ImpactItem] = []
     unchecked: list[Unchecked] = []
-    checked, manual = list[str](), list[str]()
+    checked = list[str]()
+    manual = list[str]()
     for name, answer in predictions.items():
         if isinstance(answer, ReplicatorError):
             unchecked.append({"cluster": name, "reason": why_unanswered(answer)})

@@ -354,7 +354,8 @@ def _read_register(path: Path) -> dict[str, Member]:
 
 def _member(name: str, entry: Mapping[str, object]) -> Member:
     _, address = parse_member(f"{name}={entry['address']}")
-    operator, health = entry["operator_port"], entry["health_port"]
+    operator = entry["operator_port"]
+    health = entry["health_port"]
     if not isinstance(operator, int) or not isinstance(health, int):
         raise TypeError(name)
     return Member(name, address, operator, health)

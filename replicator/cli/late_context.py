@@ -20,8 +20,10 @@ def with_context_first(
 
     ``load(name)`` returns a command, or None if the global option does not apply to it.
     """
-    command, words = root, iter(arguments)
-    moved, rest = list[str](), list[str]()
+    command = root
+    words = iter(arguments)
+    moved = list[str]()
+    rest = list[str]()
     wants_help = False
     for word in words:
         if word == "--":

@@ -163,7 +163,8 @@ def endpoints(
 
     Exits 1 if the requested service has no endpoints.
     """
-    client, chosen = connect(agent), selection(service, cluster, namespace)
+    client = connect(agent)
+    chosen = selection(service, cluster, namespace)
     if watch:
         follow(client, chosen, output, count)
         return

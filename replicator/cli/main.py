@@ -30,7 +30,12 @@ from replicator.errors import (
     UnreachableError,
 )
 
-CHECK_FAILED, BAD_INPUT, UNREACHABLE, REFUSED, INTERRUPTED, BROKEN_PIPE = 1, 2, 3, 4, 130, 141
+CHECK_FAILED = 1
+BAD_INPUT = 2
+UNREACHABLE = 3
+REFUSED = 4
+INTERRUPTED = 130
+BROKEN_PIPE = 141
 _EXIT_STATUS_HELP = (
     "Exit status: 0 success, 1 a check failed, 2 invalid usage or input, 3 unreachable, "
     "4 rejected, 130 interrupted, 141 broken pipe."

@@ -128,7 +128,9 @@ class PlanMode(StrEnum):
 
 def _read_inputs(files: list[str], cluster: str) -> PlanInput:
     """Return the files' merged state. A cluster that any file describes counts as known."""
-    documents, stated, merged = list(read_documents(*files)), PlanInput(), PlanInput()
+    documents = list(read_documents(*files))
+    stated = PlanInput()
+    merged = PlanInput()
     for document, source in documents:
         stated.read(document, source)
     state = merge_documents(documents)

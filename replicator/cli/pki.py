@@ -145,7 +145,8 @@ def check_files(
     Exits 1 if peers would reject it or if it expires soon.
     """
     now = datetime.now(UTC)
-    default_key, default_bundle = file.with_suffix(".key"), file.with_name("ca.crt")
+    default_key = file.with_suffix(".key")
+    default_bundle = file.with_name("ca.crt")
     key = key or (default_key if default_key.exists() else None)
     bundle = bundle or (default_bundle if default_bundle.exists() else None)
     report = check(file, now, key=key, bundle=bundle)

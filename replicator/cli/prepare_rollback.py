@@ -97,7 +97,8 @@ def prepare_rollback(
     command uses kubectl and can be repeated.
     """
     options = ctx.find_root().params
-    context, namespace = options.get("context"), options.get("namespace") or NAMESPACE
+    context = options.get("context")
+    namespace = options.get("namespace") or NAMESPACE
     if not dry_run:
         _require_stopped(context, namespace)
     for manifest in _list(

@@ -85,7 +85,8 @@ def _load_operator(folder: str | None) -> _Operator:
         )
         raise InputError(message, cure=cure, code="no_operator")
     file = Path(folder) / "tls.crt"
-    certificates, key = load_certificates(file), load_key(file.with_suffix(".key"))
+    certificates = load_certificates(file)
+    key = load_key(file.with_suffix(".key"))
     cure = "pass a directory created by `replicator pki issue --operator NAME`"
     try:
         speaker = speaker_of(certificates[0])
@@ -174,7 +175,8 @@ def submit(
     seconds = None if options.duration is None else parse_seconds(options.duration)
     operator = _load_operator(options.operator)
     by = operator.identity.name
-    client, now = connect(options.agent), time.time_ns()
+    client = connect(options.agent)
+    now = time.time_ns()
     until = 0 if seconds is None else now + round(seconds * 1e9)
     wanted = Decision(kind, subject, setting, 1, by, now, reason=options.reason, until=until)
     if setting == FORGOTTEN:

@@ -140,7 +140,8 @@ def show(file: FileArgument, output: FormatOption = Format.TABLE) -> None:
     document, source = documents[0]
     if len(documents) > 1:
         document = document_of(merge_documents(documents))
-    title, state = _title(document, source), combine([read_state(document, source)])
+    title = _title(document, source)
+    state = combine([read_state(document, source)])
     if output not in PEOPLE:
         show_document(document, output)
         return

@@ -75,7 +75,8 @@ def _causes(status: Json) -> list[_Cause]:
 
 def summary(status: Json, causes: Sequence[_Cause] = ()) -> list[tuple[str, str]]:
     """Return the labelled lines above the cluster table."""
-    agent, peers = status.get("agent") or {}, status.get("peers") or []
+    agent = status.get("agent") or {}
+    peers = status.get("peers") or []
     peers = [peer for peer in peers if peer.get("state") != "not_chosen"]
     connected = sum(1 for peer in peers if peer.get("state") == "connected")
     clusterset = f"clusterset {c.text(agent.get('clusterset'))}"

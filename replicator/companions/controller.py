@@ -47,7 +47,8 @@ from replicator.replication.replica import Replica
 
 _STALLED_SECONDS = 20.0
 """The first publication stops waiting for companions after this long without progress."""
-_POLL_SECONDS, _RECHECK_SECONDS = 0.25, 60.0
+_POLL_SECONDS = 0.25
+_RECHECK_SECONDS = 60.0
 _STEP = 200
 _TRANSIENT = frozenset({"conflict", "api_unreachable"})
 
@@ -79,7 +80,9 @@ class Companions:
         self._may_export = config.source.namespaces.admits
         self._may_import = config.target.namespaces.admits
         self.failed_writes = 0
-        self._planner, self._inventory, router = planner, planner.inventory, planner.router
+        self._planner = planner
+        self._inventory = planner.inventory
+        router = planner.router
         self._sources = Sources(config, lambda key: cluster.local(key).checked())
         self._index = self._sources.index
         self._exporter = exporter
@@ -127,14 +130,16 @@ class Companions:
 
     def node_changed(self, manifest: Manifest, *, deleted: bool) -> None:
         """See :class:`clusters.base.Observer`."""
-        refused, name = self.node_ports.refuses_ports, name_of_node(manifest)
+        refused = self.node_ports.refuses_ports
+        name = name_of_node(manifest)
         self.annotations.update(Reference(NODE, "", name), None if deleted else of_node(manifest))
         changed = self.node_ports.nodes.update(name, None if deleted else manifest)
         self._nodes_changed(changed, refused=refused)
 
     def nodes_listed(self, manifests: Iterable[Manifest]) -> bool:
         """See :class:`clusters.base.Observer`."""
-        refused, manifests = self.node_ports.refuses_ports, list(manifests)
+        refused = self.node_ports.refuses_ports
+        manifests = list(manifests)
         self.annotations.replace_nodes(
             {
                 Reference(NODE, "", name_of_node(manifest)): of_node(manifest)
@@ -218,7 +223,8 @@ class Companions:
 
     def _route_changed(self, key: ServiceKey) -> None:
         if self.health.exists(key):
-            traffic, companion = self.health.traffic(key), Companion(key, Purpose.HEALTH)
+            traffic = self.health.traffic(key)
+            companion = Companion(key, Purpose.HEALTH)
             if traffic.drained or not traffic.weight or self.health.is_failing(key):
                 self._enqueue(companion, Priority.REROUTE)
 
@@ -250,7 +256,8 @@ class Companions:
         """Wait until the node companions work, so that the first state lacks no service."""
         if not self.node_ports.enabled:
             return
-        awaited, progress_at = sorted(self._index.shapes), self._clock.monotonic()
+        awaited = sorted(self._index.shapes)
+        progress_at = self._clock.monotonic()
         waited = False
         while self._clock.monotonic() - progress_at < _STALLED_SECONDS:
             remaining = []
@@ -265,12 +272,14 @@ class Companions:
                 return
             if len(remaining) < len(awaited):
                 progress_at = self._clock.monotonic()
-            awaited, waited = remaining, True
+            awaited = remaining
+            waited = True
             await self._clock.sleep(_POLL_SECONDS)
 
     def review(self) -> None:
         """Apply the changes that time causes; called on every tick."""
-        node_ports, now = self.node_ports, self._clock.monotonic()
+        node_ports = self.node_ports
+        now = self._clock.monotonic()
         node_ports.review()
         for companion in node_ports.pop_due():
             self._enqueue(companion)
@@ -314,7 +323,8 @@ class Companions:
 
     def plan(self, companion: Companion) -> list[SliceChange]:
         """Return the writes and Events for one companion."""
-        (key, purpose), refusal = companion, self._refusal(companion)
+        (key, purpose) = companion
+        refusal = self._refusal(companion)
         if purpose is Purpose.NODES:
             plan = self.node_ports.plan(key, self._errors.get(companion))
         elif self.has_check(key):

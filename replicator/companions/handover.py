@@ -71,7 +71,8 @@ def handover_slices(
 
 
 def _slice(companion: Manifest, source: Forwarded, ports: list[Manifest]) -> Manifest:
-    name, pods = companion["name"], sorted(source.pods)
+    name = companion["name"]
+    pods = sorted(source.pods)
     digest = blake2b(orjson.dumps([companion.get("uid"), ports, pods]), digest_size=6).hexdigest()
     owner = {"apiVersion": "v1", "kind": "Service", "name": name, "uid": companion.get("uid")}
     labels = {LABEL_PROXIED: name, LABEL_MANAGED_BY: MANAGED_BY}

@@ -61,8 +61,10 @@ class HealthServices:
     """Plans the health companions from the same inputs as the routes."""
 
     def __init__(self, sources: Sources, router: Router) -> None:
-        self._sources, self._index = sources, sources.index
-        self._router, self._inventory = router, router.inventory
+        self._sources = sources
+        self._index = sources.index
+        self._router = router
+        self._inventory = router.inventory
         self.on_exports: set[ServiceKey] = set()
         """Services whose ServiceExport has the annotation, where it has no effect."""
 
@@ -98,9 +100,11 @@ class HealthServices:
         traffic = (assumed or {}).get(self._inventory.settings.cluster, self.traffic(key))
         if (not traffic.drained and traffic.weight) or self._sources.local(key).export is None:
             return Switch(set_aside=False, failing=False, others={})
-        view, others = self._router.read(key), dict[str, int]()
+        view = self._router.read(key)
+        others = dict[str, int]()
         inputs, _ = self._router.inputs.of(view, Output.DISCOVERY, assumed)
-        exports, silent = self._inventory.others.exports(key), self.silent()
+        exports = self._inventory.others.exports(key)
+        silent = self.silent()
         for name in sorted(exports.keys() & inputs.endpoints.keys() - silent):
             condition = inputs.conditions[name]
             if (
@@ -109,7 +113,8 @@ class HealthServices:
                 and condition.weight
                 and not (condition.drained or condition.unreachable)
             ):
-                zones, nodes = condition.unreachable_zones, condition.unreachable_nodes
+                zones = condition.unreachable_zones
+                nodes = condition.unreachable_nodes
                 passing = filter(_passes, inputs.endpoints[name])
                 usable = (
                     endpoint
@@ -123,7 +128,8 @@ class HealthServices:
 
     def plan(self, key: ServiceKey) -> CompanionPlan:
         """Plan the health companion of a service."""
-        companion, name = Companion(key, Purpose.HEALTH), self.name(key)
+        companion = Companion(key, Purpose.HEALTH)
+        name = self.name(key)
         existing = self._index.existing(companion)
         if name is None:
             message = f"{_NO_EFFECT} on a ServiceExport. Move it to the Service."
@@ -141,7 +147,8 @@ class HealthServices:
             # Deleting a check by mistake would move all traffic, so existing ones stay.
             wanted = list(existing)
             if template is None or not template.pods.selector or not template.pods.ports:
-                service, writer = self._index.shapes[key], self._sources.writer_of(companion)
+                service = self._index.shapes[key]
+                writer = self._sources.writer_of(companion)
                 template = next((template_of(x, service, writer) for x in existing.values()), None)
         else:
             wanted = [name]
@@ -152,7 +159,8 @@ class HealthServices:
     def _changes(
         self, companion: Companion, wanted: list[str], template: Template
     ) -> Iterator[SliceChange]:
-        key, existing = companion.service, self._index.existing(companion)
+        key = companion.service
+        existing = self._index.existing(companion)
         failing = self.switch(key).failing if self.current else self.is_failing(key)
         if not self.current and not existing and self.switch(key).set_aside:
             return  # A passing check would attract traffic to a drained cluster.
@@ -193,7 +201,8 @@ class HealthServices:
         names = ", ".join(sorted(self._index.existing(Companion(key, Purpose.HEALTH))))
         if not names:
             return
-        switch, failing = self.switch(key), self.is_failing(key)
+        switch = self.switch(key)
+        failing = self.is_failing(key)
         state = "fails its check" if failing else "selects the local pods"
         cause = "this cluster " + ("is drained" if self.traffic(key).drained else "has weight 0")
         if not self.current:

@@ -63,12 +63,14 @@ def ports_of(manifest: Manifest) -> tuple[ServicePort, ...]:
 
 def shape_of(manifest: Manifest) -> Shape:
     """Read a Service."""
-    spec, metadata = mapping(manifest.get("spec")), manifest["metadata"]
+    spec = mapping(manifest.get("spec"))
+    metadata = manifest["metadata"]
     affinity = None
     if spec.get("sessionAffinity") == "ClientIP":
         config = mapping(mapping(spec.get("sessionAffinityConfig")).get("clientIP"))
         affinity = config.get("timeoutSeconds") or _DEFAULT_AFFINITY_SECONDS
-    annotations, families = texts(manifest, "annotations").items(), spec.get("ipFamilies")
+    annotations = texts(manifest, "annotations").items()
+    families = spec.get("ipFamilies")
     kept = (
         item for item in annotations if item[0].startswith(PREFIX) or item[0] in BACKEND_PROTOCOL
     )
@@ -111,7 +113,8 @@ class CompanionIndex:
 
         Returns whether its shape changed, and the companions that it was or is.
         """
-        shape, companions = self.shapes.pop(key, None), set[Companion]()
+        shape = self.shapes.pop(key, None)
+        companions = set[Companion]()
         if (former := self.owners.pop(key, None)) is not None:
             companions.add(former)
             del self._manifests[former][key.name]

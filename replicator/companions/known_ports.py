@@ -18,7 +18,8 @@ from replicator.checkpoint.keeper import Store
 from replicator.companions.index import ServicePort
 
 _ENTRY = "node-ports.v1.json"
-_SAVE_SECONDS, _RETRY_SECONDS = 1.0, 10.0
+_SAVE_SECONDS = 1.0
+_RETRY_SECONDS = 10.0
 _log = structlog.get_logger()
 
 

@@ -47,8 +47,10 @@ def _forwards(endpoint: Endpoint) -> bool:
 
 
 def _pods_of(manifest: Manifest) -> tuple[dict[_Place, _Pods], Forwarded]:
-    ports, family = read_ports(manifest.get("ports"), "", []), str(manifest.get("addressType"))
-    counted, usable = Counter[tuple[str, tuple[bool, bool, bool]]](), list[tuple[str, str]]()
+    ports = read_ports(manifest.get("ports"), "", [])
+    family = str(manifest.get("addressType"))
+    counted = Counter[tuple[str, tuple[bool, bool, bool]]]()
+    usable = list[tuple[str, str]]()
     for address, entry in entries_of(manifest) if ports else ():
         if isinstance(node := entry.get("nodeName"), str):
             try:
@@ -167,13 +169,16 @@ class NodeEndpoints:
         """
         ports = self._settled_ports(ports, now, settle)
         if (ports, families) != (self._ports, self._families):
-            self._ports, self._families = ports, families
+            self._ports = ports
+            self._families = families
             self._dirty.update(self._places)
         due = (address for address, at in self._settling.items() if at <= now)
         wanted = {address: self._wanted(address) for address in sorted({*self._dirty, *due})}
-        self._dirty, edits = set(), list[Edit]()
+        self._dirty = set()
+        edits = list[Edit]()
         served = [ipv6 for ipv6, addresses in self._ready.items() if addresses]
-        held, self._held = self._held, {}
+        held = self._held
+        self._held = {}
         # Gains come first, because they decide whether a former node is still needed.
         for address in sorted(
             wanted, key=lambda candidate: not any(endpoint.ready for endpoint in wanted[candidate])
@@ -271,7 +276,8 @@ class NodeEndpoints:
         )
 
     def _publish(self, address: str, wanted: list[Endpoint]) -> Iterable[Edit]:
-        published, edits = self._published.get(address, []), list[Edit]()
+        published = self._published.get(address, [])
+        edits = list[Edit]()
         if wanted == published:
             return edits
         for endpoint in self._published.pop(address, ()):

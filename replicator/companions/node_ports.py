@@ -81,7 +81,8 @@ class NodePorts:
         """``republish`` receives a service whose published state may have changed."""
         self.enabled = settings.advertise != "pods"
         self._firewalled = settings.public_nodes == "firewalled"
-        self._sources, self._index = sources, sources.index
+        self._sources = sources
+        self._index = sources.index
         self._clock = clock
         self._republish = republish
         self.nodes = Nodes(external=settings.advertise == "nodes-external")
@@ -171,7 +172,8 @@ class NodePorts:
 
     def published(self, local: LocalService, *, first: bool) -> LocalService:
         """Return an exported service with node endpoints. In the ``first`` state none settle."""
-        key, template = local.key, self._sources.template(local, Purpose.NODES)
+        key = local.key
+        template = self._sources.template(local, Purpose.NODES)
         if template is not None and not template.pods.selector:
             return local
         tracker = self._tracker(key)
@@ -227,7 +229,8 @@ class NodePorts:
         return CompanionPlan([*changes, *expired], warnings)
 
     def _plan_service(self, key: ServiceKey, error: ClusterError | None) -> CompanionPlan:
-        local, observed = self._sources.local(key), self._observed(key)
+        local = self._sources.local(key)
+        observed = self._observed(key)
         template = self._sources.template(local, Purpose.NODES)
         self.unneeded.discard(key)
         if not self._is_wanted(local):
@@ -239,7 +242,8 @@ class NodePorts:
         self.retirement.cancel(key)
         if template is None or template.service.deleting:
             return CompanionPlan()
-        companion, name = Companion(key, Purpose.NODES), node_companion_name(key.name)
+        companion = Companion(key, Purpose.NODES)
+        name = node_companion_name(key.name)
         if self._sources.is_taken(companion, name):
             message = f"Other clusters get no endpoints of this Service: Service {name}, which "
             message += "Replicator does not manage, has the name of its companion. Delete it."
@@ -258,7 +262,8 @@ class NodePorts:
         return CompanionPlan([*self._handover(key, change), change] if change else [], warnings)
 
     def _handover(self, key: ServiceKey, change: SliceChange) -> Iterator[SliceChange]:
-        observed, tracker = self._observed(key), self._tracker(key)
+        observed = self._observed(key)
+        tracker = self._tracker(key)
         if observed and tracker and self._sources.writes_slices:
             slices = (forwarded for _, forwarded in sorted(tracker.forwarded.items()))
             needed = handover_slices(observed, change.manifest, slices)

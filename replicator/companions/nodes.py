@@ -15,7 +15,8 @@ from clusters.names import text_of
 ADDRESS = "replicator.dev/address"
 """On a Node: the addresses to publish instead of its own, at most one per IP family."""
 _ZONE = "topology.kubernetes.io/zone"
-_EXTERNAL, _INTERNAL = "ExternalIP", "InternalIP"
+_EXTERNAL = "ExternalIP"
+_INTERNAL = "InternalIP"
 _PRIVATE = Networks.of(
     ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
 )
@@ -82,7 +83,8 @@ class Nodes:
         """Tests a canonical address; None without pod CIDRs. It is replaced when they change."""
         if self._cidrs_changed:
             cidrs = [cidr for node in self._fields.values() for cidr in node.pod_cidrs]
-            self._in_pod_cidr, self._cidrs_changed = _membership(cidrs) if cidrs else None, False
+            self._in_pod_cidr = _membership(cidrs) if cidrs else None
+            self._cidrs_changed = False
         return self._in_pod_cidr
 
 
@@ -112,14 +114,16 @@ def _part(manifest: Manifest, name: str) -> Manifest:
 
 
 def _fields_of(manifest: Manifest) -> _Fields:
-    spec, listed = _part(manifest, "spec"), _part(manifest, "status").get("addresses") or ()
+    spec = _part(manifest, "spec")
+    listed = _part(manifest, "status").get("addresses") or ()
     addresses = tuple(
         (address["type"], str(address.get("address")))
         for address in listed
         if isinstance(address, dict) and address.get("type") in (_INTERNAL, _EXTERNAL)
     )
     cidrs = spec.get("podCIDRs") or [spec.get("podCIDR")]
-    override, zone = text_of(manifest, "annotations", ADDRESS), text_of(manifest, "labels", _ZONE)
+    override = text_of(manifest, "annotations", ADDRESS)
+    zone = text_of(manifest, "labels", _ZONE)
     return _Fields(addresses, override, zone or None, tuple(map(str, filter(None, cidrs))))
 
 
@@ -143,13 +147,15 @@ def _usable(texts: Iterable[str]) -> Iterator[tuple[str, str]]:
 
 def _node_of(fields: _Fields, wanted: str) -> Node:
     own = [text for kind, text in fields.addresses if kind == wanted]
-    addresses, fault = dict(_usable(reversed(own))), None
+    addresses = dict(_usable(reversed(own)))
+    fault = None
     overrides = [] if fields.override is None else fields.override.split(",")
     if overrides:
         addresses = dict(_usable(overrides))
         if len(addresses) != len(overrides):
             # The Node's own address could bypass the VPN that the annotation was meant to select.
-            addresses, shown = {}, ",".join(overrides)[:80]
+            addresses = {}
+            shown = ",".join(overrides)[:80]
             fault = f"annotation {ADDRESS} has the invalid value {shown!a}; set it to a routable "
             fault += "IP address, or to one of each family separated by a comma"
     elif not addresses:

@@ -64,10 +64,8 @@ def with_node_ports(
     wanted: Sequence[ServicePort], known: Sequence[ServicePort]
 ) -> list[ServicePort]:
     """Give each port the node port of the known port with its name, target or else number."""
-    assigned, free = (
-        list(wanted),
-        {at: known_port for at, known_port in enumerate(known) if known_port.node_port},
-    )
+    assigned = list(wanted)
+    free = {at: known_port for at, known_port in enumerate(known) if known_port.node_port}
     for field in ("name", "target", "port"):
         matches = defaultdict[tuple[str, object], deque[int]](deque)
         for at, known_port in free.items():
@@ -169,7 +167,8 @@ def _port(port: ServicePort) -> Manifest:
 def _change(
     companion: Companion, name: str, template: Template, spec: Manifest, observed: Manifest | None
 ) -> SliceChange | None:
-    key, before = companion.service, observed or {"metadata": {}}
+    key = companion.service
+    before = observed or {"metadata": {}}
     owner = {"apiVersion": "v1", "kind": "Service", "name": key.name, "uid": template.service.uid}
     others = [reference for reference in owners(before) if not is_service_owner(reference)]
     marks = {ANNOTATION_COMPANION: f"{key.name}/{name}", ANNOTATION_WRITER: template.writer}

@@ -51,7 +51,9 @@ class Retirement:
         """Return the services whose companions have just been released."""
         if not self._retiring:
             return []
-        own, acknowledged, released = self._replica.own, self._acknowledged(), []
+        own = self._replica.own
+        acknowledged = self._acknowledged()
+        released = []
         for key, retiring in self._retiring.items():
             sealed = not own.dirty or own.head is not retiring.former_head
             if retiring.version is None and own.head is not None and sealed:
@@ -72,13 +74,15 @@ class Retirement:
 
     def _acknowledged(self) -> Version | None:
         """Return the version that every other cluster has; None if there is no other cluster."""
-        replica, members = self._replica, self._members()
+        replica = self._replica
+        members = self._members()
         told = {
             name: acknowledgement
             for name, acknowledgement in replica.acknowledged.items()
             if name in members
         }
-        mine, sessions = replica.own.origin, replica.sessions.values()
+        mine = replica.own.origin
+        sessions = replica.sessions.values()
         linked = {
             session.cluster
             for session in sessions
@@ -100,7 +104,8 @@ class Retirement:
         }
         if not late:
             return [], []
-        told, needed = self._replica.acknowledged, min(late.values())
+        told = self._replica.acknowledged
+        needed = min(late.values())
         behind = (
             name for name in self._members() if name not in told or told[name].version < needed
         )

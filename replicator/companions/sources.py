@@ -36,7 +36,8 @@ class Sources:
 
     def template(self, local: LocalService, purpose: Purpose) -> Template | None:
         """Return a service's template; None if the Service or its backend does not exist."""
-        key, backend = local.key, local.joined and local.joined.backend
+        key = local.key
+        backend = local.joined and local.joined.backend
         service = pods = self.index.shapes.get(key)
         if backend:
             source = ServiceKey(key.namespace, backend)

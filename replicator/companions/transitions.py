@@ -81,7 +81,8 @@ class Closing:
 
 def steps(template: Template, observed: Manifest, closing: Closing, now: float) -> Iterator[Step]:
     """Yield the states through which a companion with open ports reaches ``template``."""
-    shape, pods = shape_of(observed), template.pods
+    shape = shape_of(observed)
+    pods = template.pods
     wanted = with_node_ports(template.exported_ports, open_ports(observed))
     kept = [port for port in wanted if port.node_port]
     staying = {old for old, _ in successors(kept, observed)}

@@ -235,7 +235,10 @@ def _nearest(word: str, known: Iterable[str]) -> str:
 
 def _conflicts(config: Config) -> Iterator[tuple[Place, str]]:
     """Yield errors for settings that are valid individually but conflict with each other."""
-    source, target, stale, limits = config.source, config.target, config.stale, config.limits
+    source = config.source
+    target = config.target
+    stale = config.stale
+    limits = config.limits
     if source.kind == "directory" and source.path is None:
         yield ("source", "path"), "is missing; set it to a directory of manifests"
     yield from _target_errors(config)
@@ -258,7 +261,8 @@ def _conflicts(config: Config) -> Iterator[tuple[Place, str]]:
 
 def _target_errors(config: Config) -> Iterator[tuple[Place, str]]:
     """Yield an error if the target mode has nowhere to write."""
-    kind, target = config.source.kind, config.target
+    kind = config.source.kind
+    target = config.target
     if target.mode == "directory" or (target.mode, kind) == ("mcs", "directory"):
         if target.path is None:
             yield ("target", "path"), "is missing; set it to the output directory"
@@ -269,7 +273,8 @@ def _target_errors(config: Config) -> Iterator[tuple[Place, str]]:
 
 def _source_errors(config: Config) -> Iterator[tuple[Place, str]]:
     """Yield errors for invalid manifests or a missing source directory (agents never create it)."""
-    path, place = config.source.path, ("source", "path")
+    path = config.source.path
+    place = ("source", "path")
     if config.source.kind != "directory" or path is None:
         return
     if os.path.isdir(path):  # noqa: PTH112 - never raises

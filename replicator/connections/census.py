@@ -25,7 +25,9 @@ from replicator.probing.result import Result
 
 _PAUSE_SECONDS = 1.0
 """The shortest time between two rounds, however many clients ask for counts."""
-_CLOSING_SECONDS, _UNCOVERED_SECONDS, _IDLE_SECONDS = 3.0, 10.0, 60.0
+_CLOSING_SECONDS = 3.0
+_UNCOVERED_SECONDS = 10.0
+_IDLE_SECONDS = 60.0
 _NODES_PER_SECOND = 20
 """The rate of requests that nobody asked for, which lengthens the intervals in large clusters."""
 _BATCH = 32
@@ -94,8 +96,11 @@ class Census:
     def __init__(
         self, router: Router, dispatcher: Dispatcher, nodes: Nodes, coverage: Coverage, clock: Clock
     ) -> None:
-        self._router, self._dispatcher, self._nodes = router, dispatcher, nodes
-        self._coverage, self._clock = coverage, clock
+        self._router = router
+        self._dispatcher = dispatcher
+        self._nodes = nodes
+        self._coverage = coverage
+        self._clock = clock
         self._wanted = asyncio.Event()
         self._latest: _Count | None = None
 
@@ -145,8 +150,10 @@ class Census:
 
     async def step(self) -> None:
         """Ask every node agent once, with a count if one is wanted."""
-        counting, began = self._wanted.is_set(), self._clock.monotonic()
-        tally, reports = Tally(self._router, self._dispatcher.why_open), dict[str, Report]()
+        counting = self._wanted.is_set()
+        began = self._clock.monotonic()
+        tally = Tally(self._router, self._dispatcher.why_open)
+        reports = dict[str, Report]()
         for number, key in enumerate(list(self._router.services()) if counting else (), 1):
             tally.attempt(key, partial(tally.include, key), "counting connections")
             if number % _BATCH == 0:
@@ -182,7 +189,8 @@ class Census:
 def _rows(groups: Mapping[Group, int], cluster: str, service: str) -> list[OpenConnections]:
     totals = Counter[tuple[str, str, str, bool]]()
     for group, connections in groups.items():
-        name, stay = str(group.service), group.stay
+        name = str(group.service)
+        stay = group.stay
         if service in map(str, group.sharing):
             name, stay = service, stay and f"shared with {name}: {stay}"
         if cluster in {"", group.cluster} and service in {"", name}:

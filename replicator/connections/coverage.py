@@ -72,14 +72,17 @@ class Coverage:
 
     def update(self, reports: Mapping[str, Report], silent: Mapping[str, str], now: float) -> None:
         """Record one round. ``silent`` has the reason of each node that gave no report."""
-        self.nodes, self._failure = len(reports) + len(silent), ""
+        self.nodes = len(reports) + len(silent)
+        self._failure = ""
         self._silent_since = {node: self._silent_since.get(node, now) for node in silent}
         self.uncovered = {
             node: silent[node]
             for node, since in self._silent_since.items()
             if now - since >= _UNCOVERED_SECONDS
         }
-        before, self._kept_since, self._kept = self._kept_since, {}, {}
+        before = self._kept_since
+        self._kept_since = {}
+        self._kept = {}
         for node, report in reports.items():
             for kept in report.kept:
                 if kept.reason not in _FAULTS:

@@ -31,7 +31,8 @@ def closable(
     An endpoint gets at most one planned order, the last that became due, and one outage order, the
     one with the longest test. Node agents can therefore limit the repeats for each order.
     """
-    keep_silent, keep_working = defaultdict[int, set[str]](set), defaultdict[int, set[str]](set)
+    keep_silent = defaultdict[int, set[str]](set)
+    keep_working = defaultdict[int, set[str]](set)
     for sockets in kept:
         for port, addresses in sockets.items():
             keep_silent[port] |= addresses
@@ -55,7 +56,8 @@ def closable(
 
 
 def _precedence(entry: Scheduled) -> tuple[bool, int, bool, Target]:
-    due, target = entry[0], entry[1].target
+    due = entry[0]
+    target = entry[1].target
     return not target.narrow, -due, not target.has_slices, target
 
 

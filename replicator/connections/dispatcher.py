@@ -31,19 +31,23 @@ TIMERS_KEY = "timers-1.json.gz"
 """The entry with the running delays, which only the next leader reads."""
 WEIGHTS_KEY = "weights-1.json.gz"
 """The entry from which the next leader learns whether a weight has changed."""
-_POLL_SECONDS, _RETRY_SECONDS = 0.1, 1.0
+_POLL_SECONDS = 0.1
+_RETRY_SECONDS = 1.0
 _RENEW_SECONDS = orders.VALID_SECONDS / 3
 _BATCH = 32
 _SMALL_FAILOVER = 32
 """The orders of this many services never wait."""
-_GATHER_SECONDS, _LONGEST_GATHER_SECONDS = 0.01, 5.0
+_GATHER_SECONDS = 0.01
+_LONGEST_GATHER_SECONDS = 5.0
 """How long further orders wait during a failover: for each of its services, and at most."""
-_REST_SECONDS, _LONGEST_REST_SECONDS = 50e-6, 2.0
+_REST_SECONDS = 50e-6
+_LONGEST_REST_SECONDS = 2.0
 """The pause between two reviews of a service: for each of its backends, and at most.
 
 Each written slice asks for a review of the whole service, whose cost would otherwise be quadratic.
 """
-_MAX_TIMER_BYTES, _MAX_WEIGHT_BYTES = 240 << 10, 64 << 10
+_MAX_TIMER_BYTES = 240 << 10
+_MAX_WEIGHT_BYTES = 64 << 10
 _log = structlog.get_logger()
 
 
@@ -58,7 +62,9 @@ class Dispatcher:
         queue: WorkQueue[ServiceKey],
     ) -> None:
         """``queue`` is the plan writer's, whose failover writes come first."""
-        self._router, self._store, self._clock = router, store, clock
+        self._router = router
+        self._store = store
+        self._clock = clock
         self._queue = queue
         self._changed: set[ServiceKey] = set()
         self._resting: dict[ServiceKey, float] = {}
@@ -89,7 +95,8 @@ class Dispatcher:
     def spare(self, agents: frozenset[str]) -> None:
         """Pass on the addresses of the agents' pods, whose probes node agents must leave alone."""
         if agents != self._agents:
-            self._agents, self._written_at = agents, -inf
+            self._agents = agents
+            self._written_at = -inf
 
     def permit(self, endpoints: Collection[Socket]) -> bool:
         """List the endpoints that node agents may connect to; return whether a write is due."""
@@ -136,7 +143,8 @@ class Dispatcher:
         except ClusterError as error:
             if self._failing is None:
                 _log.warning("closing_orders_failing", why=str(error))
-            self._failing, self._written = error, None
+            self._failing = error
+            self._written = None
         else:
             self._failing = None
 
@@ -171,8 +179,11 @@ class Dispatcher:
         return due
 
     async def _write(self, ledger: Ledger) -> None:
-        now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
-        due, timers, weights = ledger.due(wall_ns), ledger.timers(wall_ns), dict(ledger.weights)
+        now = self._clock.monotonic()
+        wall_ns = self._clock.wall_ns()
+        due = ledger.due(wall_ns)
+        timers = ledger.timers(wall_ns)
+        weights = dict(ledger.weights)
         expiring = due and now - self._written_at >= _RENEW_SECONDS
         permitted = self._permitted
         unchanged = (due, timers, weights) == self._written and permitted == self._permitted_written
@@ -186,7 +197,8 @@ class Dispatcher:
             TOKEN_KEY: self.token,
             connects.KEY: permitted,
         }
-        self._written, self._written_at = None, now
+        self._written = None
+        self._written_at = now
         if await self._store.write(entries):
             self._written = due, timers, weights
             self._permitted_written = permitted
@@ -206,7 +218,8 @@ class Dispatcher:
     def problems(self) -> list[Problem]:
         """Report orders that do not reach the node agents."""
         if self._failing is not None:
-            why, cure = self._failing.message, self._failing.cure
+            why = self._failing.message
+            cure = self._failing.cure
         elif self._left_out:
             why = f"{self._left_out} orders exceed the size limit"
             cure = "restart the clients that keep failing"

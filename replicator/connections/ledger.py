@@ -62,7 +62,8 @@ class _State:
 
     def start_delays(self, closings: Decided, restored: Mapping[str, int], wall_ns: int) -> None:
         """Update :attr:`since`. ``restored`` has the previous leader's :attr:`timers`."""
-        before, self.since = self.since, {}
+        before = self.since
+        self.since = {}
         for backend, (cluster, verdict) in closings.items():
             if isinstance(verdict, Stay) or not self.closes(backend, verdict):
                 continue
@@ -86,7 +87,8 @@ class Ledger:
 
     def __init__(self, router: Router, restored: Timers, weights: Weights | None) -> None:
         """Continue from the previous leader's :meth:`timers` and :attr:`weights` (None if lost)."""
-        self._router, self._probes = router, ProbeSource(router)
+        self._router = router
+        self._probes = ProbeSource(router)
         self._restored = restored
         self._restored_weights = weights or {}
         self._weights_lost = set(router.services() if weights is None else ())
@@ -113,14 +115,16 @@ class Ledger:
 
     def review(self, key: ServiceKey, wall_ns: int) -> int:
         """Decide again for one service, from its route and slices; return its backend count."""
-        view, before = self._router.read(key), self._states.pop(key, {})
+        view = self._router.read(key)
+        before = self._states.pop(key, {})
         outputs = list(outlets(view, self._router.outputs(view)))
         previews = {outlet.service: self._router.preview(view, outlet.output) for outlet in outputs}
         self._follow_weights(key, previews)
         kept: dict[int, set[str]] = {}
         for state in before.values():
             state.note_begun_closings(wall_ns)
-        known, size = self._moves.pop(key, {}), 0
+        known = self._moves.pop(key, {})
+        size = 0
         for output, service, frontends in outputs:
             restored = self._restored.pop(f"{key.namespace}/{service}", {})
             decided = decide(view, output, previews[service])
@@ -210,7 +214,8 @@ class Ledger:
         groups: dict[tuple[Target, float], set[str]] = {}
         state.timers = {}
         for backend, since in state.since.items():
-            (cluster, verdict), port = closings[backend], backend.port
+            (cluster, verdict) = closings[backend]
+            port = backend.port
             for closing in verdict.parts if isinstance(verdict, Closing) else ():
                 permitted = cluster in probed and port.name not in skipped
                 target = Target(
@@ -229,7 +234,8 @@ class Ledger:
                 # The next leader takes a timer as evidence that traffic has moved.
                 if closing.after and state.moves.has_left(backend.address, cluster):
                     state.timers[_name(backend)] = since
-        former, state.orders = {order.target: due for due, order in state.orders}, []
+        former = {order.target: due for due, order in state.orders}
+        state.orders = []
         for (target, after), addresses in groups.items():
             # A changed cause or delay can be due in the past, and must still get its full time.
             earliest = min(former.get(target, wall_ns), wall_ns)

@@ -31,7 +31,8 @@ class Moves:
 
     def follow(self, decided: Decided, inputs: Inputs, wall_ns: int) -> None:
         """Apply the current route, and forget the moves whose closing has ended."""
-        before, self.routed = self.routed, {}
+        before = self.routed
+        self.routed = {}
         for (address, _), (_, verdict) in decided.items():
             if verdict is Stay.IN_USE:
                 self.routed[address] = None

@@ -18,7 +18,8 @@ from replicator.probing.result import Result
 from replicator.units import listed, moment, plural
 
 SAMPLE_SIZE = 4
-_FAILURES, _FAILURES_WITH_LOSS = 4, 10
+_FAILURES = 4
+_FAILURES_WITH_LOSS = 10
 """A node is named after so many failures in a row, which must cover every working endpoint."""
 _LAPSE_ROUNDS = 2 * SAMPLE_SIZE
 """A node's failures are forgotten after so many rounds that neither confirm nor refute them."""
@@ -91,7 +92,8 @@ class NodeViews:
 
     def resample(self, sample: Sequence[Sampled]) -> None:
         """Give each of these endpoints a turn."""
-        self.sample, self._untried = list(sample), list(sample)
+        self.sample = list(sample)
+        self._untried = list(sample)
         self._dead &= {sampled.socket for sampled in sample}
 
     def take(self) -> Sampled:
@@ -113,7 +115,8 @@ class NodeViews:
             self._dead.discard(endpoint)
             for node, symptom in failed.items():
                 failure = self._failures.setdefault(node, _Failures(wall_ns))
-                failure.count, failure.idle_rounds = failure.count + 1, 0
+                failure.count = failure.count + 1
+                failure.idle_rounds = 0
                 failure.latest = f"connects to {endpoint[0]} port {endpoint[1]} {symptom}"
                 failure.endpoints.add(endpoint)
         elif failed:

@@ -42,7 +42,8 @@ _CONNECTS_PER_SECOND = 20
 """The rate at which the nodes together connect to one pod."""
 _MAX_SKEW_SECONDS = VALID_SECONDS * 2 / 3
 """A larger difference between clocks makes orders expire before their renewal."""
-_MAX_REPORT_BYTES, _MAX_RESULT_BYTES = 8 << 20, 64
+_MAX_REPORT_BYTES = 8 << 20
+_MAX_RESULT_BYTES = 64
 
 
 class Lister(Protocol):
@@ -59,7 +60,8 @@ class NodeAgents:
     """The node agents that read the ConfigMap ``name`` in ``namespace``."""
 
     def __init__(self, cluster: Lister, namespace: str, name: str, clock: Clock) -> None:
-        self._cluster, self._clock = cluster, clock
+        self._cluster = cluster
+        self._clock = clock
         self._namespace = namespace
         self._selector = f"{LABEL}={name[:_LONGEST_LABEL].removesuffix('-')}"
         self._addresses: dict[str, TcpAddress | str] = {}
@@ -77,8 +79,10 @@ class NodeAgents:
         """
         if self._clock.monotonic() - self._listed_at > _LIST_SECONDS:
             self.agents = await self._list_agents()
-            self._addresses, self._listed_at = await self._list(), self._clock.monotonic()
-        silent, slots = dict[str, str](), asyncio.Semaphore(_CONCURRENCY)
+            self._addresses = await self._list()
+            self._listed_at = self._clock.monotonic()
+        silent = dict[str, str]()
+        slots = asyncio.Semaphore(_CONCURRENCY)
         query = f"?count=1&{report.DIRECT}={','.join(sorted(self.agents))}" if count else ""
 
         async def ask_one(node: str, address: TcpAddress | str) -> None:
@@ -112,7 +116,8 @@ class NodeAgents:
 
         async def ask_one(turn: int, node: str) -> None:
             await self._clock.sleep(turn / _CONNECTS_PER_SECOND)
-            url, query = f"http://{agents[node]}{connects.PATH}", {"to": connects.name(endpoint)}
+            url = f"http://{agents[node]}{connects.PATH}"
+            query = {"to": connects.name(endpoint)}
             if full_handshake:
                 query[connects.FULL_HANDSHAKE] = "true"
             # The census reports a node agent that fails. One of release 1.4 responds with 404.
@@ -152,7 +157,8 @@ class NodeAgents:
 
     async def _list_agents(self) -> frozenset[str]:
         """Return the addresses that only agents use. A finished pod's may have been reassigned."""
-        addresses, path = set[str](), f"/api/v1/namespaces/{self._namespace}/pods"
+        addresses = set[str]()
+        path = f"/api/v1/namespaces/{self._namespace}/pods"
         async for pod in self._cluster.list_objects(path, _AGENTS):
             status = pod.get("status") or {}
             if status.get("phase") in {"Pending", "Running"} and not pod["spec"].get("hostNetwork"):

@@ -43,7 +43,8 @@ def _selects(term: Manifest, node: Manifest) -> bool:
 
 
 def _holds(requirement: Manifest, labels: Mapping[str, str]) -> bool:
-    value, values = labels.get(requirement["key"]), requirement.get("values") or []
+    value = labels.get(requirement["key"])
+    values = requirement.get("values") or []
     match requirement["operator"]:
         case "In":
             return value in values

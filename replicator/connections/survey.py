@@ -28,7 +28,8 @@ _DELIVERY_SECONDS = 2.0
 """Allows the ConfigMap to be written and to reach the node agents."""
 _EXTRA_ROUNDS = 10
 """A path with a suspect node keeps its turn for at most so many further rounds."""
-_BATCH, _SERVICES = 32, 256
+_BATCH = 32
+_SERVICES = 256
 """A search for new endpoints reads at most ``_SERVICES`` services."""
 _PER_SERVICE = 16
 _FAMILIES = "IPv4", "IPv6"
@@ -50,7 +51,10 @@ class Survey:
     """The leader's knowledge of which nodes reach which clusters."""
 
     def __init__(self, probes: Probes, dispatcher: Dispatcher, nodes: Nodes, clock: Clock) -> None:
-        self._probes, self._dispatcher, self._nodes, self._clock = probes, dispatcher, nodes, clock
+        self._probes = probes
+        self._dispatcher = dispatcher
+        self._nodes = nodes
+        self._clock = clock
         self._views: dict[Path, NodeViews] = {}
         self._starts: dict[Path, int] = {}
         """Where the next search for endpoints starts, for every path that may be probed."""
@@ -121,7 +125,8 @@ class Survey:
         sample = [sampled for sampled in views.working if self._is_probeable(path, sampled)]
         if len(sample) == SAMPLE_SIZE or (sample and views.has_suspects):
             return sample
-        candidates, verdicts = await self._candidates(path), self._found(path).verdicts
+        candidates = await self._candidates(path)
+        verdicts = self._found(path).verdicts
         zones = {scope.zone for scope in verdicts if scope.kind == "zone"}
         nodes = {scope.node for scope in verdicts if scope.kind == "node"}
         parts = {(scope.service, scope.address) for scope in verdicts}

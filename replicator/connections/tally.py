@@ -81,7 +81,8 @@ class Tally:
     """One count of a cluster's open connections."""
 
     def __init__(self, router: Router, why_open: WhyOpen) -> None:
-        self._router, self._why_open = router, why_open
+        self._router = router
+        self._why_open = why_open
         self._owners: dict[Socket, tuple[ServiceKey, Output]] = {}
         self._listed: dict[str, list[_Listed]] = {}
         self._decided: dict[tuple[ServiceKey, Output], _Decided] = {}
@@ -119,10 +120,8 @@ class Tally:
             if kept.reason == CLIENTS_RETURN
         }
         for connection in report.open:
-            frontend, backend = (
-                (connection.address, connection.port),
-                (connection.backend, connection.backend_port),
-            )
+            frontend = (connection.address, connection.port)
+            backend = (connection.backend, connection.backend_port)
             owner = self._owners.get(frontend)
             if owner is None and connection.on_node:
                 owner = self._owners.get(("", connection.port))

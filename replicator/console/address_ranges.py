@@ -39,7 +39,8 @@ class AddressRanges:
 def read_ranges(context: str | None) -> AddressRanges:
     """Read as much as the user may list. A failed request is recorded, not raised."""
     unread: list[str] = []
-    nodes, pods = _list(context, _NODES, unread), _list(context, _PODS, unread)
+    nodes = _list(context, _NODES, unread)
+    pods = _list(context, _PODS, unread)
     specs = [node.get("spec", {}) for node in nodes]
     declared = networks(
         cidr for spec in specs for cidr in spec.get("podCIDRs") or [spec.get("podCIDR")]
@@ -109,7 +110,8 @@ def overlaps(ours: Iterable[str], theirs: Iterable[str]) -> Iterator[str]:
     # CIDRs nest or are disjoint, so only the widest open range of each side matters.
     widest: list[Network | None] = [None, None]
     for network, side in sides:
-        same, other = widest[side], widest[1 - side]
+        same = widest[side]
+        other = widest[1 - side]
         if other is not None and other.overlaps(network):
             yield str(network if network.num_addresses > 1 else network.network_address)
         if same is None or not same.overlaps(network):

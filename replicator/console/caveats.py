@@ -27,7 +27,8 @@ def silent_clusters(client: AgentClient, only: str | None = None) -> list[str]:
 
 def _silent(clusters: Iterable[Json], only: str | None) -> Iterator[str]:
     for row in clusters:
-        name, age = row["cluster"], row.get("staleness_seconds")
+        name = row["cluster"]
+        age = row.get("staleness_seconds")
         if row.get("state") == "fresh" or only not in {None, name}:
             continue
         if row.get("self"):
@@ -40,7 +41,8 @@ def _silent(clusters: Iterable[Json], only: str | None) -> Iterator[str]:
 
 def listing_notes(client: AgentClient, chosen: Selection, listed: Listed) -> list[str]:
     """Name the silent clusters, and what keeps clients from the listed endpoints."""
-    status, clusters = client.status(), {cluster for cluster, _ in listed}
+    status = client.status()
+    clusters = {cluster for cluster, _ in listed}
     notes = [*_silent(status.get("clusters") or (), chosen.cluster), *_decided(client, listed)]
     if chosen.service and listed:
         with suppress(InputError):  # Release 0.1 explains nothing.

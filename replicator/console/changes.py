@@ -14,7 +14,8 @@ def value_text(kind: str, value: object, other: object) -> str:
     """Summarize an element's value, with the fields in which it differs from ``other``."""
     if not isinstance(value, dict) or kind == "element":
         return json.dumps(value, sort_keys=True)
-    words, fields = [], dict(value)
+    words = []
+    fields = dict(value)
     other = other if isinstance(other, dict) else value
     if kind == "endpoint" and "ready" in value:
         words.append(c.state(value))

@@ -22,7 +22,8 @@ from replicator.formats import Json
 from replicator.units import listed
 
 _GROUP = "multicluster.x-k8s.io"
-_IMPORTS, _EXPORTS = f"serviceimports.{_GROUP}", f"serviceexports.{_GROUP}"
+_IMPORTS = f"serviceimports.{_GROUP}"
+_EXPORTS = f"serviceexports.{_GROUP}"
 _MIN_COREDNS = (1, 12, 2)
 _TIMEOUT = "--request-timeout=10s"
 _CACHES = ("node-local-dns", "nodelocaldns")

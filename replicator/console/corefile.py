@@ -32,7 +32,8 @@ def check_corefile(main: Json, custom: Json | None) -> Iterator[Finding]:
         # A Deployment can also mount the whole Corefile from that ConfigMap.
         if name == "Corefile" or any(fnmatchcase(name, pattern) for pattern in patterns)
     ]
-    whole, step = "\n".join([own, *imported]), _lasting_change(main, custom, own)
+    whole = "\n".join([own, *imported])
+    step = _lasting_change(main, custom, own)
     if _MULTICLUSTER.search(own) and _is_restored_by_k3s(main):
         message = "`multicluster` is set in CoreDNS's Corefile, which k3s restores at each start"
         cure = f"unless that line comes from a manifest of your own, undo the edit; then {step}"

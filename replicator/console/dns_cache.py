@@ -27,7 +27,9 @@ def forwards_clusterset(corefile: str) -> bool:
 
 def _upstreams(corefile: str) -> dict[str, str]:
     """Return the first upstream of each forwarded zone, by its suffix. The root's is empty."""
-    upstreams, zones, depth = dict[str, str](), list[str](), 0
+    upstreams = dict[str, str]()
+    zones = list[str]()
+    depth = 0
     for line in re.sub(r"#.*", "", corefile).splitlines():
         match line.replace(",", " ").split():
             case [*keys, "{"] if not depth:

@@ -52,7 +52,8 @@ class ErrorOutput:
     def _read(self) -> None:
         with FileIO(self._source) as pipe, selectors.DefaultSelector() as waiting:
             waiting.register(pipe, selectors.EVENT_READ)
-            held, due = b"", None
+            held = b""
+            due = None
             while True:
                 if waiting.select(None if due is None else due - time.monotonic()):
                     if not (chunk := pipe.read(_CHUNK)):
@@ -62,7 +63,8 @@ class ErrorOutput:
                     due = due or time.monotonic() + _HOLD_SECONDS
                 if due is not None and time.monotonic() >= due:
                     self._show(held)
-                    held, due = b"", None
+                    held = b""
+                    due = None
 
     def _show(self, text: bytes) -> None:
         if self._is_open:
@@ -77,7 +79,8 @@ def kill_with_descendants(pid: int) -> None:
     A wrapper script, such as that of MicroK8s, runs the real kubectl as its child. A process group
     would reach that child too, but would lose the terminal and its Ctrl-C.
     """
-    family, children = [pid], _children()
+    family = [pid]
+    children = _children()
     for member in family:
         family += children.pop(member, ())
     for member in family:

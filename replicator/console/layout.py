@@ -25,7 +25,9 @@ class Layout:
     def __init__(
         self, titles: Sequence[str], rows: Sequence[Sequence[str]], right: Sequence[int]
     ) -> None:
-        self._titles, self._rows, self._right = titles, rows, right
+        self._titles = titles
+        self._rows = rows
+        self._right = right
         self._widths = [max(map(len, cells)) for cells in zip(titles, *rows, strict=True)]
 
     def unlimited(self) -> Iterator[str]:

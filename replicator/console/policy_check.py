@@ -86,7 +86,8 @@ def _check(
 ) -> PolicyReport:
     from replicator.diagnosis.policies.check import check  # noqa: PLC0415 - slow to import
 
-    cluster, mode = str(config["cluster"]), (config.get("target") or {}).get("mode")
+    cluster = str(config["cluster"])
+    mode = (config.get("target") or {}).get("mode")
     try:
         report = check(
             cluster,
@@ -129,7 +130,8 @@ def _is_enforced_by_aws(context: str | None) -> bool:
 
 def _objects(context: str | None, resource: str) -> Iterator[Json]:
     """List a resource in all namespaces. With ``--raw``, kubectl does not decode the objects."""
-    paths, query = _PATHS[resource], dict[str, object](limit=_PAGE)
+    paths = _PATHS[resource]
+    query = dict[str, object](limit=_PAGE)
     while True:
         try:
             url = f"{paths[0]}?{urlencode(query)}"
@@ -141,7 +143,8 @@ def _objects(context: str | None, resource: str) -> Iterator[Json]:
         page = yield from _items(text)
         if not (token := page["metadata"].get("continue")):
             return
-        paths, query["continue"] = paths[:1], token
+        paths = paths[:1]
+        query["continue"] = token
 
 
 def _items(text: str) -> Generator[Json, None, Json]:
@@ -150,7 +153,8 @@ def _items(text: str) -> Generator[Json, None, Json]:
     if (start := _ITEMS.search(text)) is None:  # The items are null.
         page: Json = json.loads(text)
         return page
-    decode, position = json.JSONDecoder().raw_decode, start.end()
+    decode = json.JSONDecoder().raw_decode
+    position = start.end()
     while text[position] != "]":
         item, position = decode(text, position)
         yield item

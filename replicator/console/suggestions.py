@@ -43,7 +43,8 @@ def unknown_names(client: AgentClient, chosen: Selection) -> list[str]:
 
 
 def _unknown_service(rows: list[Json], namespace: str, name: str | None) -> Iterator[str]:
-    service, namespaces = f"{namespace}/{name}", sorted({row["namespace"] for row in rows})
+    service = f"{namespace}/{name}"
+    namespaces = sorted({row["namespace"] for row in rows})
     if name and service not in map(service_name, rows):
         yield f"warning: unknown service {service}; {_similar(service, rows) or _LIST}"
     elif namespace not in namespaces:
@@ -60,7 +61,8 @@ def no_endpoint(
     """
     cure = "see the notes in the output"
     if explanation is None:
-        cure, explanation = f"see replicator explain {service}", {}
+        cure = f"see replicator explain {service}"
+        explanation = {}
         with suppress(InputError):  # release 0.1 has no such query
             namespace, _, name = service.partition("/")
             explanation = client.explain(namespace, name, None)

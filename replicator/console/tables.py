@@ -87,11 +87,13 @@ def size(value: int | None) -> str:
     """Format bytes in binary units."""
     if value is None:
         return NONE
-    amount, unit = float(value), "B"
+    amount = float(value)
+    unit = "B"
     for larger in ("KiB", "MiB", "GiB", "TiB"):
         if amount < _KIB:
             break
-        amount, unit = amount / _KIB, larger
+        amount = amount / _KIB
+        unit = larger
     return f"{amount:.0f} B" if unit == "B" else f"{amount:.1f} {unit}"
 
 

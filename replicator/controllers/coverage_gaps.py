@@ -14,7 +14,8 @@ from replicator.controllers.service_view import ServiceView
 from replicator.routing.model import Output, Route
 from replicator.routing.uses import ANY_USE, Use, named_uses, served_uses
 
-UNSERVED, UNPROTECTED = "SomeClientsHaveNoEndpoints", "SomeClientsCannotFailOver"
+UNSERVED = "SomeClientsHaveNoEndpoints"
+UNPROTECTED = "SomeClientsCannotFailOver"
 _SETTLE_SECONDS = 3.0
 """Each family has its own EndpointSlices, so a pod's addresses do not change at the same time."""
 
@@ -37,7 +38,8 @@ class CoverageGaps:
         self, view: ServiceView, routes: Iterable[tuple[Output, Route]], now: float
     ) -> dict[Output, Remark]:
         """Return the warning of each output that has one."""
-        before, lasting = self._since.pop(view.key, {}), dict[Output, Remark]()
+        before = self._since.pop(view.key, {})
+        lasting = dict[Output, Remark]()
         for output, route in routes:
             if (gap := _gap(uses_of(view, output), route)) is None:
                 continue
@@ -52,9 +54,11 @@ class CoverageGaps:
 
 def uses_of(view: ServiceView, output: Output) -> set[Use]:
     """Return what clients can connect to. The families of a headless service promise nothing."""
-    service, imported = view.local.joined, view.imported
+    service = view.local.joined
+    imported = view.imported
     if output is Output.GLOBAL and service is not None:
-        families, ports = () if service.headless else service.families, service.ports
+        families = () if service.headless else service.families
+        ports = service.ports
     elif output is Output.IMPORT and imported is not None and imported.effective is not None:
         families = () if imported.headless else import_families(imported.spec)
         ports = imported.effective.ports or ()

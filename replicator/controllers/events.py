@@ -17,7 +17,8 @@ from clusters.multicluster.conditions import instant
 from replicator.routing.describe import describe
 from replicator.routing.model import RouteOutcome, Summary
 
-BURST, INTERVAL_SECONDS = 4, 60.0
+BURST = 4
+INTERVAL_SECONDS = 60.0
 """An object gets this many route Events at once, then one per interval."""
 _LONGEST_MESSAGE = 1000
 """The API server accepts 1024 bytes."""
@@ -55,7 +56,8 @@ class Events:
 
     def __init__(self, clock: Clock, suffix: str = "") -> None:
         """``suffix`` keeps the Event names of several instances apart."""
-        self._clock, self._suffix = clock, suffix
+        self._clock = clock
+        self._suffix = suffix
         self._reported: dict[ServiceKey, dict[tuple[str, str], _Reported]] = {}
         self._deferred: dict[ServiceKey, float] = {}
         self._last_ns = 0
@@ -72,7 +74,8 @@ class Events:
         self, key: ServiceKey, reports: Sequence[ServiceReport], *, moved: bool
     ) -> list[SliceChange]:
         """Return the Events to create. ``moved`` says whether the plan redirects traffic."""
-        before, events = self._reported.pop(key, {}), list[SliceChange]()
+        before = self._reported.pop(key, {})
+        events = list[SliceChange]()
         for report in reports:
             reported = before.get((report.kind, report.uid)) or _Reported()
             self._reported.setdefault(key, {})[report.kind, report.uid] = reported
@@ -90,7 +93,8 @@ class Events:
     def _route_change(
         self, key: ServiceKey, reported: _Reported, summary: Summary, *, moved: bool
     ) -> Iterator[Remark]:
-        outcome, now = summary.outcome, self._clock.monotonic()
+        outcome = summary.outcome
+        now = self._clock.monotonic()
         active = () if outcome is RouteOutcome.NORMAL else summary.active
         # Nodes often fail one after another, and an Event for each would use up the rate limit.
         state = outcome, active, summary.zones, tuple(summary.nodes)
@@ -104,7 +108,8 @@ class Events:
         if now < allowed_at:
             self._deferred[key] = min(allowed_at, self._deferred.get(key, inf))
             return
-        reported.route, reported.full_at = state, max(reported.full_at, now) + INTERVAL_SECONDS
+        reported.route = state
+        reported.full_at = max(reported.full_at, now) + INTERVAL_SECONDS
         yield Remark(_REASONS[outcome], describe(summary))
 
     def _event(self, key: ServiceKey, report: ServiceReport, remark: Remark) -> SliceChange:

@@ -50,7 +50,8 @@ class Statements:
 
     def state(self, local: LocalService, wall_ns: int) -> int:
         """Make the origin match ``local``. Return the number of changed elements."""
-        own, key = self._own, local.key
+        own = self._own
+        key = local.key
         before = self._whole.pop(key, None)
         if local.export is None:
             write = partial(own.state, key, {})

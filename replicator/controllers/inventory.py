@@ -109,8 +109,10 @@ class Inventory:
 
         With ``only``, the endpoints of other remote clusters may be omitted.
         """
-        settings, unconfirmed = self.settings, self.staleness.unconfirmed
-        owned, unheard = self.owned(key), self.staleness.unheard
+        settings = self.settings
+        unconfirmed = self.staleness.unconfirmed
+        owned = self.owned(key)
+        unheard = self.staleness.unheard
 
         def wanted(cluster: str) -> bool:
             # The guard would take omitted endpoints for a withdrawal.
@@ -244,7 +246,8 @@ class Inventory:
         changed = self.staleness.review(heard_at, now, policies, current=self.others.current)
         if self.others.current:
             return changed
-        before, self._complete = self._complete, set(filter(self.others.deletable, heard_at))
+        before = self._complete
+        self._complete = set(filter(self.others.deletable, heard_at))
         return sorted({*changed, *(self._complete - before)})
 
     def _index_slices(self, key: ServiceKey) -> None:
@@ -270,7 +273,8 @@ class Inventory:
 
     def unknown_clusters(self) -> list[str]:
         """Return clusters that have slices here but are neither configured nor known to a peer."""
-        member, dropped = self.others.member, self.others.dropped
+        member = self.others.member
+        dropped = self.others.dropped
         return sorted(
             cluster
             for cluster in self.written_clusters()

@@ -59,7 +59,8 @@ class NameHolders:
         self, view: ServiceView, endpoints: Mapping[str, Endpoints], failover: FailoverOrder
     ) -> Named:
         """Remove the hostname from each endpoint whose name another cluster holds."""
-        now, records = self._monotonic(), _records(view)
+        now = self._monotonic()
+        records = _records(view)
         claims, marked = self._services.get(view.key) or (_decoded(records.values()), set[str]())
         is_released = any(name in marked and not text for name, text in records.items())
         listings = {
@@ -69,7 +70,8 @@ class NameHolders:
             if cluster in endpoints or not self._inventory.others.dropped(cluster)
         }
         claims.begin(listings, now)
-        denials, denied = [], defaultdict[str, set[str]](set)
+        denials = []
+        denied = defaultdict[str, set[str]](set)
         for name, publishers in _publishers(listings).items():
             if len(publishers) == 1 and name not in claims.clashes:
                 continue
@@ -93,7 +95,8 @@ class NameHolders:
     def _listing(
         self, view: ServiceView, cluster: str, endpoints: Iterable[Endpoint], now: float
     ) -> Listing:
-        others, names = self._inventory.others, dict[str, bool]()
+        others = self._inventory.others
+        names = dict[str, bool]()
         for endpoint in filter(has_name, endpoints):
             name = str(endpoint.hostname)
             names[name] = names.get(name, False) or not endpoint.terminating

@@ -33,7 +33,8 @@ def name_warnings(
     now: float,
 ) -> Iterator[Remark]:
     """Report twins, and the names that are withheld from what may be their only pod."""
-    reserved, unheard = list[str](), defaultdict[str, list[str]](list)
+    reserved = list[str]()
+    unheard = defaultdict[str, list[str]](list)
     twins = defaultdict[tuple[str, str], list[str]](list)
     for name, holder, cluster in sorted(denials):
         if listings[cluster].yields(name) or not listings[cluster].names[name]:

@@ -34,7 +34,8 @@ class NodeIndex:
 
     def services_on(self, cluster: str, nodes: Iterable[str]) -> set[ServiceKey]:
         """Return the services that have an endpoint on one of these nodes of a cluster."""
-        wanted, services = frozenset(nodes), self._nodes.get(cluster, {})
+        wanted = frozenset(nodes)
+        services = self._nodes.get(cluster, {})
         return {key for key, own in services.items() if not wanted.isdisjoint(own)}
 
     def services_on_unknown_nodes(self, cluster: str) -> set[ServiceKey]:

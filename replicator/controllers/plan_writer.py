@@ -45,7 +45,8 @@ from replicator.units import spoken
 
 _WRITE_SECONDS = 30.0
 """Allows for a mutating and a validating webhook that each use their default timeout of 10 s."""
-_URGENT_BATCH, _BATCH = 16, 8
+_URGENT_BATCH = 16
+_BATCH = 8
 """Services planned in a row. Larger batches delay other tasks; smaller ones fall behind them."""
 _URGENT_SECONDS = 0.2
 """Cuts a slow agent's urgent batch short, because a stall would suspend its writes."""
@@ -169,7 +170,8 @@ class PlanWriter:
         self._plan = plan
         self._recheck = recheck
         self._clock = clock
-        self._routine, self._urgent = Pacer(clock), Pacer(clock, _URGENT_SECONDS)
+        self._routine = Pacer(clock)
+        self._urgent = Pacer(clock, _URGENT_SECONDS)
         self._may_write = writes
         self._timed = timed
         self._defects = defects or Defects(clock)
@@ -246,7 +248,8 @@ class PlanWriter:
         """Plan and write ``key``, and requeue it if work remains."""
         await self._turn(self._queue.flow(key).priority)
         self.waiting.pop(key, None)
-        event, began = self.events.pop(key, None), self._clock.monotonic()
+        event = self.events.pop(key, None)
+        began = self._clock.monotonic()
         previous = self._failed_attempts.get(key)
         attempt = _Attempt(previous.failing_since if previous else began)
         if self._may_write():
@@ -278,7 +281,8 @@ class PlanWriter:
 
     def _changes(self, key: ServiceKey) -> list[SliceChange]:
         """Plan ``key``, queue its Events, and return the other changes."""
-        flow, refusal = self._queue.flow(key), self.failing.get(key, "")
+        flow = self._queue.flow(key)
+        refusal = self.failing.get(key, "")
         # Requeueing skips the backoff, so a failing service is planned in one batch.
         again = None if refusal else partial(self._queue.add, key, flow.cluster, flow.priority)
         changes = []
@@ -302,7 +306,8 @@ class PlanWriter:
         delay all other services, so that is left for the writes that a recheck cannot confirm.
         """
         if self._queue.pop_changed(key):
-            attempt.is_wanted, attempt.is_replanned = self._recheck(key), False
+            attempt.is_wanted = self._recheck(key)
+            attempt.is_replanned = False
         elif attempt.is_wanted is None:
             return False
         owned = self._cluster.owned(key)
@@ -315,7 +320,8 @@ class PlanWriter:
             newer_change.priority is Priority.RESTORE for newer_change in newer
         ):
             return True  # The endpoints that this plan turned on are already gone.
-        attempt.is_wanted, attempt.is_replanned = switches(newer, owned).include, True
+        attempt.is_wanted = switches(newer, owned).include
+        attempt.is_replanned = True
         return not attempt.is_wanted(change, owned)
 
     async def _execute(
@@ -415,7 +421,8 @@ class PlanWriter:
             self._queue.slots.failed(key.namespace, began, now, again=key in self.failing)
             return
         self._queue.concurrency.rejected(began, now)
-        unreachable, urgent = error.code == "api_unreachable", priority < Priority.LIVE
+        unreachable = error.code == "api_unreachable"
+        urgent = priority < Priority.LIVE
         if not (unreachable or urgent):
             self._queue.pause(error.retry_after, priority)
             return

@@ -26,7 +26,8 @@ class ProbeSource:
     """Implements :class:`~replicator.routing.source.ProbeTargets`. It keeps no state of its own."""
 
     def __init__(self, router: Router) -> None:
-        self._router, self._inventory = router, router.inventory
+        self._router = router
+        self._inventory = router.inventory
 
     @property
     def local_cluster(self) -> str:
@@ -112,7 +113,8 @@ class ProbeSource:
 
     def would_turn_on(self, key: ServiceKey) -> dict[str, set[str]]:
         """Return the addresses, by cluster, that slices have turned off but the route uses."""
-        view, by_cluster = self._inventory.read(key), dict[str, set[str]]()
+        view = self._inventory.read(key)
+        by_cluster = dict[str, set[str]]()
         for output in view.outputs:
             slices = view.slices_of(output)
             turned_off = (

@@ -80,7 +80,8 @@ class ObjectRenderer:
         self._namespaces = namespaces
         self._wall_ns = wall_ns
         self._member = member
-        self._slice_memories, self._import_memories = PlanCaches(), PlanCaches()
+        self._slice_memories = PlanCaches()
+        self._import_memories = PlanCaches()
 
     def writes(self, key: ServiceKey) -> bool:
         """See :class:`Renderer`."""
@@ -98,7 +99,8 @@ class ObjectRenderer:
             return _deletes(managed(routed.owned))
         if Output.SLICES in routed.routes:
             return self._slices(routed, Output.SLICES, routed.owned, NOWHERE)
-        joined, rest = list[Manifest](), list[Manifest]()
+        joined = list[Manifest]()
+        rest = list[Manifest]()
         for manifest in routed.owned:
             (joined if is_joined(manifest) else rest).append(manifest)
         if Output.GLOBAL in routed.routes and view.local.joined is not None:
@@ -153,10 +155,12 @@ class ObjectRenderer:
     def _import(
         self, routed: RoutedService, imported: ImportView, owned: Sequence[Manifest]
     ) -> list[SliceChange]:
-        view, merged = routed.view, imported.merged
+        view = routed.view
+        merged = imported.merged
         if view.yields_import:
             return []
-        observed, now = observed_of(routed.key, owned), instant(self._wall_ns())
+        observed = observed_of(routed.key, owned)
+        now = instant(self._wall_ns())
         given = Circumstances(
             deletable=view.may_change_import,
             now=now,
@@ -193,7 +197,8 @@ def _rendered(routed: RoutedService, output: Output) -> dict[str, Endpoints]:
     """Return the endpoints to write for an output, by source cluster."""
     if output not in routed.routes:
         return {}
-    route, with_local = routed.routes[output], moves_local_clients(routed.view.local, output)
+    route = routed.routes[output]
+    with_local = moves_local_clients(routed.view.local, output)
     trimmed = {} if output is Output.SLICES else without_masking_copies(route)
     return {
         name: trimmed.get(name, part.endpoints)
@@ -207,7 +212,8 @@ def _ordered(
 ) -> list[SliceChange]:
     if not changes or output not in routed.routes:
         return list(changes)
-    slices, local = routed.view.slices_of(output), moves_local_clients(routed.view.local, output)
+    slices = routed.view.slices_of(output)
+    local = moves_local_clients(routed.view.local, output)
     return ordered(
         changes, routed.routes[output], slices, writes_local=local, impaired=routed.impaired
     )

@@ -119,7 +119,8 @@ class ServiceView:
 
         With ``only``, those of other clusters may be incomplete.
         """
-        by_cluster, slices = dict(self.remote), self.slices_of(output)
+        by_cluster = dict(self.remote)
+        slices = self.slices_of(output)
         if only is not None:
             slices = [own_slice for own_slice in slices if own_slice.cluster == only]
         sources = {own_slice.cluster for own_slice in slices}
@@ -175,7 +176,8 @@ class ServiceView:
         if declared or output is not Output.IMPORT:
             return declared
         # An older CRD drops ipFamilies. A clusterset IP that no export can serve must still show.
-        families, merged = import_families(self.imported.spec), self.imported.effective
+        families = import_families(self.imported.spec)
+        merged = self.imported.effective
         return families if merged is not None and merged.lacks(families) else ()
 
     def _counts_local(self, output: Output) -> bool:

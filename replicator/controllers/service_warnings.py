@@ -41,7 +41,8 @@ def service_warnings(view: ServiceView) -> Iterator[Remark]:
     local = view.local
     yield from declaration_warnings(local)
     if local.joined is not None and Output.GLOBAL in view.outputs:
-        unused_ports, sources = [], dict(view.remote)
+        unused_ports = []
+        sources = dict(view.remote)
         if local.joined.backend is not None:
             sources[f"backend {local.joined.backend}"] = local.endpoints
         for source in sorted(sources):
@@ -118,7 +119,8 @@ def pod_cidr_warnings(view: ServiceView, inside: Callable[[str], bool] | None) -
 
 
 def _overlap_cure(view: ServiceView) -> str:
-    service, imported = view.local.joined, view.imported
+    service = view.local.joined
+    imported = view.imported
     if (service and service.headless) or (imported and imported.headless):
         return "Use distinct pod CIDRs: a headless Service needs routes between the pods."
     return (

@@ -67,7 +67,8 @@ class _Backends:
     def describe(self) -> Callable[[Way], str]:
         """Return a function that describes how this side lists a missing backend's address."""
         parsed = {way[:2]: "as not ready" for way in self.unready}
-        under, ports = dict[str, str](), dict[tuple[str, str], list[str]]()
+        under = dict[str, str]()
+        ports = dict[tuple[str, str], list[str]]()
         for way in sorted(self.ready):
             under.setdefault(way.address, f"under {way.name}")
             ports.setdefault(way[:2], []).append(way.port)
@@ -180,7 +181,8 @@ class Shadow:
     def _compare(
         self, key: ServiceKey, ours: Collection[Manifest], theirs: Collection[Manifest]
     ) -> None:
-        known, read = self._read.pop(key, {}), _Parsed()
+        known = self._read.pop(key, {})
+        read = _Parsed()
         sides: dict[Side, _Backends] = {}
         written: dict[Side, Collection[Manifest]] = {OURS: ours, THEIRS: theirs}
         for side, manifests in written.items():
@@ -242,7 +244,8 @@ class Shadow:
             return False
         now = self._clock.monotonic()
         began, done_before, failed_before = self._window_start
-        bad, good = failed - failed_before, done - done_before
+        bad = failed - failed_before
+        good = done - done_before
         if bad >= _MIN_FAILURES and bad > _MAX_FAILURE_RATIO * (bad + good):
             self.ended = f"{bad} of {bad + good} writes failed" + (f": {why}" if why else "")
             return True

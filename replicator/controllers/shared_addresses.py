@@ -22,7 +22,8 @@ def without_masking_copies(route: Route) -> dict[str, Endpoints]:
     if all(part.endpoints is part.published for part in parts.values()):
         return {}
     addresses = {name: set(map(_ADDRESS, part.endpoints)) for name, part in parts.items()}
-    seen, shared = set[str](), set[str]()
+    seen = set[str]()
+    shared = set[str]()
     for own in addresses.values():
         shared |= seen & own
         seen |= own

@@ -64,10 +64,12 @@ def follows_routes(routed: Routed, change: SliceChange, owned: Sequence[Manifest
         return True
     output = Output.GLOBAL if is_joined(change.manifest) else Output.IMPORT
     clusters = routed.get(Output.SLICES if Output.SLICES in routed else output)
-    cluster, clients = source_cluster_of(change.manifest), audience(change.manifest)
+    cluster = source_cluster_of(change.manifest)
+    clients = audience(change.manifest)
     if clusters is None or cluster is None or any(former != clients for former, _, _ in off):
         return False
-    endpoints, addresses = clusters.get(cluster, ()), {address for _, _, address in on | off}
+    endpoints = clusters.get(cluster, ())
+    addresses = {address for _, _, address in on | off}
     switched = compress(endpoints, map(addresses.__contains__, map(_ADDRESS, endpoints)))
     used = _routed_uses(switched, clients)
     return off.isdisjoint(used) and (not on or not on.isdisjoint(used))

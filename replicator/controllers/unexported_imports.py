@@ -46,7 +46,8 @@ class UnexportedImports:
 
     def retention(self, view: ServiceView, now: float) -> Retention:
         """Decide about a service's import, and start or cancel its grace period."""
-        end, imported = self._ends.pop(view.key, now + GRACE_SECONDS), view.imported
+        end = self._ends.pop(view.key, now + GRACE_SECONDS)
+        imported = view.imported
         if imported is None or imported.manifest is None or not imported.unexported:
             return Retention()
         if imported.manifest["metadata"].get("deletionTimestamp") is not None:

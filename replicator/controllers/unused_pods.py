@@ -34,7 +34,8 @@ def unused_pod_warnings(view: ServiceView, output: Output, inputs: Inputs) -> It
 
 def _would_serve(inputs: Inputs, cluster: str) -> bool:
     """Whether a cluster is healthy, and not only a standby."""
-    policy, condition = inputs.policy, inputs.conditions[cluster]
+    policy = inputs.policy
+    condition = inputs.conditions[cluster]
     if condition.drained or condition.unreachable or condition.stale or not condition.weight:
         return False
     if cluster == inputs.local:

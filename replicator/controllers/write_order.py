@@ -108,7 +108,8 @@ def ordered(
     writes = []
     for position, change in enumerate(changes):
         if change.kind == "EndpointSlice":
-            cluster, old = _source(change), existing.get(change.name, {})
+            cluster = _source(change)
+            old = existing.get(change.name, {})
             avoided = cluster in impaired or _is_set_aside(route, cluster)
             effect = _effect(change, old, served=served, avoided=avoided)
             writes.append(_Write(change, position, cluster, old, effect))

@@ -28,7 +28,9 @@ def consequence(family: str, *, in_use: bool) -> str:
 
 def of_family(cluster: str, row: UnverifiedFamily) -> Finding:
     """Report an IP family of a remote cluster. It is a warning, as only probes may be blocked."""
-    family, state, services = str(row["family"]), str(row["state"]), Sample.of(row["services"])
+    family = str(row["family"])
+    state = str(row["state"])
+    services = Sample.of(row["services"])
     if state == FamilyState.UNCHECKED:
         cure = f"give the agent's pods an {family} address and route, and allow their {family} "
         cure += "egress; a pod that is older than the cluster's second family must be recreated"

@@ -76,10 +76,12 @@ def _of_link(peer: PeerRow, error: Problem, *, is_known: bool) -> Iterator[Findi
 
     ``is_known`` means that this agent has older state of that cluster, as from before a restart.
     """
-    name, state = peer.get("cluster"), peer.get("state")
+    name = peer.get("cluster")
+    state = peer.get("state")
     silent = peer.get("last_beat_age_seconds") or 0
     gone = peer.get("unreachable_seconds") or 0
-    message, cure = error.message, error.cure
+    message = error.message
+    cure = error.cure
     detail = f": {message}" if message else ""
     facts = Facts(str(name), seconds=float(gone or silent), detail=message)
     if state == "never_connected":
@@ -122,7 +124,8 @@ def _of_peer(peer: PeerRow) -> Iterator[Finding]:
 def _of_cluster(
     cluster: ClusterRow, explained: set[object], never_worked: set[str]
 ) -> Iterator[Finding]:
-    name, state = cluster.get("cluster"), cluster.get("state")
+    name = cluster.get("cluster")
+    state = cluster.get("state")
     if cluster.get("self"):
         return
     if state == "stale":
@@ -246,7 +249,8 @@ def _of_routes(status: Status, *, fault: bool) -> Iterator[Finding]:
     for group in groups:
         if group["fault"] != fault or group["outcome"] == "no_endpoints":
             continue
-        names, text = named(group["services"]), group["message"].removesuffix(".")
+        names = named(group["services"])
+        text = group["message"].removesuffix(".")
         if any(other["outputs"] != group["outputs"] for other in groups):
             names += f" ({', '.join(group['outputs'])})"
         subject = f"{names}: {text[:1].lower()}{text[1:]}"
@@ -263,7 +267,8 @@ def _of_routes(status: Status, *, fault: bool) -> Iterator[Finding]:
 def _of_paths(status: Status, silent: set[str | None]) -> Iterator[Finding]:
     routing = routing_of(status)
     for path in routing.get("paths") or []:
-        name, state = path["cluster"], path["state"]
+        name = path["cluster"]
+        state = path["state"]
         if name in silent and path["serves"]["count"]:
             message = f"{named(path['serves'])}: clients are still sent to silent cluster {name}"
             cure = f"if {name} is down, `replicator impact {name}` shows what a drain would move"
@@ -285,7 +290,8 @@ def _still_heard(status: Status) -> Iterator[str | None]:
         peer.get("cluster"): peer.get("unreachable_seconds") for peer in status.get("peers") or []
     }
     for row in status.get("clusters") or []:
-        name, age = row.get("cluster"), row.get("staleness_seconds") or 0
+        name = row.get("cluster")
+        age = row.get("staleness_seconds") or 0
         # Without a direct connection a cluster counts as fresh for longer, even if it is gone.
         lost = down.get(name)
         if row.get("state") == "fresh" and (lost is None or age < max(lost, LATE_SECONDS)):
@@ -343,11 +349,14 @@ def _possibly_down(status: Status) -> set[str | None]:
 
 
 def _of_restriction(row: Restriction) -> Finding:
-    cluster, service, setting = row["cluster"], row["service"], row["setting"]
+    cluster = row["cluster"]
+    service = row["service"]
+    setting = row["setting"]
     state = "is evacuated" if row["kind"] == "evacuate" else "is drained"
     undo = f"undrain {cluster}"
     if row["kind"] == "weight":
-        state, undo = f"has weight {setting}%, set", f"weight {cluster} 100"
+        state = f"has weight {setting}%, set"
+        undo = f"weight {cluster} 100"
     subject = f"{service} of {cluster}" if service else cluster
     until = f" until {moment(int(row['ends']))}" if row["ends"] else ""
     reason = f" ({row['reason']})" if row["reason"] else ""
@@ -363,7 +372,8 @@ def _of_restriction(row: Restriction) -> Finding:
 
 
 def _of_restrictions(status: Status) -> Iterator[Finding]:
-    routing, down = routing_of(status), _possibly_down(status)
+    routing = routing_of(status)
+    down = _possibly_down(status)
     for row in routing.get("restrictions") or []:
         yield without_undrain(_of_restriction(row), down)
     if omitted := routing.get("restrictions_omitted"):

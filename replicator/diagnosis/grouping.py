@@ -135,7 +135,8 @@ class _Grouper:
     """Sorts findings into root causes for :func:`group`, and holds those not yet assigned."""
 
     def __init__(self, views: Mapping[str, Diagnosis], seen: list[Observation]) -> None:
-        self._views, self._unassigned = views, seen
+        self._views = views
+        self._unassigned = seen
         self._named: dict[object, RootCause] = {}
         self._faulty_links = {
             observation.path for observation in seen if _path_kind(observation) in _LINKS
@@ -174,7 +175,8 @@ class _Grouper:
         A fault of the target cluster is preferred, then one between the two, then one of the
         source.
         """
-        groups, (source, target) = self._of_kind(kinds), path
+        groups = self._of_kind(kinds)
+        (source, target) = path
         matches = (
             *(cause for cause in groups if cause.suspect.blamed == target),
             *(cause for cause in groups if cause.suspect.joins(source, target)),
@@ -275,7 +277,8 @@ class _Grouper:
 
         If lost agent connections show which cluster is at fault, ``cause`` is updated to blame it.
         """
-        known, blamed = cause.suspect, suspect.blamed
+        known = cause.suspect
+        blamed = suspect.blamed
         if known.blamed:
             shared = all(known.blamed in path for path in suspect.paths)
             return blamed == known.blamed or (not blamed and shared)

@@ -20,7 +20,8 @@ def of_members(routing: RoutingStatus, silent: Collection[str | None]) -> Iterat
     """
     paths = {path["cluster"]: path for path in routing.get("paths") or []}
     for row in routing.get("members") or []:
-        name, path = str(row["cluster"]), paths.get(row["cluster"])
+        name = str(row["cluster"])
+        path = paths.get(row["cluster"])
         suspect, state = (path.get("suspect"), path.get("state")) if path else (False, None)
         is_dark = name in silent and state != "reachable"
         if (services := Sample.of(row["services" if suspect or is_dark else "failing"])).size:

@@ -30,7 +30,8 @@ def of_mtu(status: Status) -> Iterator[Finding]:
     for row in status.get("mtu") or []:
         if row["result"] != "black_hole":
             continue
-        name, since = row["cluster"], moment(int(row["since"]))
+        name = row["cluster"]
+        since = moment(int(row["since"]))
         cure = mtu_cure(row["passes"])
         facts = Facts(str(name), int(row["since"]))
         if row["path"] == "link":

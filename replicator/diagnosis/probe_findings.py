@@ -140,7 +140,8 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
     message += f"probes {whose}time out, at endpoints that answer at other times; "
     cure = f"check the links to {cluster}, and the load and conntrack tables of the nodes; "
     cure += "the loss may be at either end of the path"
-    kept, crowded = Sample.of(loss.get("kept")), Sample.of(loss.get("crowded"))
+    kept = Sample.of(loss.get("kept"))
+    crowded = Sample.of(loss.get("crowded"))
     if (overloaded := Sample.of(loss.get("overloaded"))).size:
         message += f"traffic stays, because the other pods of {overloaded.listed()} time out too, "
         message += "or did in the last two minutes, which suggests overload"
@@ -175,7 +176,8 @@ def _of_blocked_path(path: PathRow, *, kubernetes: bool) -> Finding:
     A NetworkPolicy that blocks only the agent looks the same as a missing route, so the finding is
     a fault only while some clients have nowhere else to go.
     """
-    name, at_risk = path["cluster"], path.get("at_risk")
+    name = path["cluster"]
+    at_risk = path.get("at_risk")
     cure = f"if clients cannot reach {name} either, add routes"
     if path.get("refused"):
         cure = refusal_cure(f"in {name}")

@@ -71,14 +71,13 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
     derived again, because their JSON lacks the details that grouping by cause needs. Reported
     findings with other codes, as from a newer agent, are kept.
     """
-    version, reported, assessed = (
-        str(status["agent"]["version"]),
-        findings_of(status),
-        assess(status),
-    )
+    version = str(status["agent"]["version"])
+    reported = findings_of(status)
+    assessed = assess(status)
     codes = {finding.code for finding in assessed}
     paths = {str(row["cluster"]): row for row in routing_of(status).get("paths") or []}
-    peers, members = status.get("peers") or [], routing_of(status).get("members") or []
+    peers = status.get("peers") or []
+    members = routing_of(status).get("members") or []
     reached = frozenset(name for name, row in paths.items() if row["state"] == "reachable")
     fresh = (row for row in status.get("clusters") or [] if row.get("state") == "fresh")
     chosen = {row.get("cluster") for row in peers if row.get("state") != "not_chosen"}
@@ -121,7 +120,8 @@ def with_unasked(reports: Reports, clusters: Iterable[str]) -> Reports:
 
 def cross_checked(reports: Reports) -> Reports:
     """Withhold each agent's advice to undrain a cluster whose pods any agent cannot reach."""
-    views, checked = answered(reports), dict(reports)
+    views = answered(reports)
+    checked = dict(reports)
     findings = (finding for view in views.values() for finding in view.findings)
     down = {finding.about for finding in findings if finding.code == "cluster_unreachable"}
     for name, view in views.items():
@@ -135,7 +135,8 @@ def cross_checked(reports: Reports) -> Reports:
 
 def unchecked(reports: Reports) -> list[str]:
     """Return the clusters that ``doctor`` cannot query, as its agent hears them only via others."""
-    asker, views = next(iter(reports), ""), answered(reports)
+    asker = next(iter(reports), "")
+    views = answered(reports)
     names = views[asker].relayed.intersection(reports) - views.keys() if asker in views else set()
     # A cluster that used to dial in stays fresh for a while, although nothing relays it.
     return sorted(names) if any(view.linked & names for view in views.values()) else []

@@ -39,7 +39,8 @@ def of_traces(status: Status) -> Iterator[Finding]:
         since = min((times[name] for name in services.names if name in times), default=0)
         yield _unserved(Trace.of(row), services, since)
     for row in traces["unprotected"]:
-        trace, services = Trace.of(row), _services(row)
+        trace = Trace.of(row)
+        services = _services(row)
         message = f"{services.listed()}: {trace.prediction()}"
         facts = Facts(services=services._replace(exact=services.size < MAX_TRACED), trace=trace)
         yield Symptom("service_warning", message, trace.cure, facts=facts)

@@ -113,7 +113,8 @@ def _other_agents(views: Views) -> Iterator[TlsCause]:
 def _bundles(views: Views, paths: frozenset[Path]) -> Iterator[TlsCause]:
     mutual = {path for path in paths if path[::-1] in paths}
     for suspect in attribute(mutual, ()):
-        odd, others = suspect.blamed, _names(set(suspect.clusters) - {suspect.blamed})
+        odd = suspect.blamed
+        others = _names(set(suspect.clusters) - {suspect.blamed})
         message = "the clusters have different CAs"
         cure = "choose one CA, issue the other clusters certificates from it"
         if odd:
@@ -158,7 +159,8 @@ def _dates(views: Views, rejections: list[Rejection]) -> Iterator[TlsCause]:
         votes = [
             valid.fault_at(time) == reason for name, time in clocks.items() if name != verifier
         ]
-        agreeing, opposed = 1 + sum(votes), len(votes) - sum(votes)
+        agreeing = 1 + sum(votes)
+        opposed = len(votes) - sum(votes)
         if agreeing > opposed:
             outdated.setdefault(reason, []).append(rejection)
         else:
@@ -238,7 +240,8 @@ def _callers(views: Views) -> Iterator[TlsCause]:
     for name, view in views.items():
         faults = [_CALLER_FAULTS[why] for why in view.rejected_callers if why in _CALLER_FAULTS]
         if faults and view.unheard:
-            (fault, cure), peers = faults[0], _names(view.unheard)
+            (fault, cure) = faults[0]
+            peers = _names(view.unheard)
             yield TlsCause(
                 Suspect(frozenset((name, peer) for peer in view.unheard)),
                 f"there is no link, and {name} rejects callers whose certificates are {fault}",

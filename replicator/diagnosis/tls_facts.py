@@ -62,7 +62,9 @@ def tls_facts(status: Status) -> TlsFacts:
     """Extract the TLS and clock details from a status document. A malformed one raises."""
     if not (tls := status.get("tls")):
         return TlsFacts()
-    name, now, own = str(status["agent"]["cluster"]), _time(tls["now"]), _validity(tls)
+    name = str(status["agent"]["cluster"])
+    now = _time(tls["now"])
+    own = _validity(tls)
     facts = TlsFacts(
         frozenset(map(str, tls["bundle"])),
         tuple(map(str, tls["issuers"])),

@@ -106,7 +106,8 @@ def _obstacles(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator
 
     ``missing`` are the IP families and ports for which the clients have no endpoint.
     """
-    here, there = facts.cluster, offer.cluster
+    here = facts.cluster
+    there = offer.cluster
     if not offer.listed:
         yield _not_listed(facts, [there])
     if not served_uses(missing, [offer.usable]):
@@ -132,7 +133,8 @@ def _drain_cure(offer: Offer) -> str:
 
 
 def _unusable(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator[Trace]:
-    here, there = facts.cluster, offer.cluster
+    here = facts.cluster
+    there = offer.cluster
     if offer.hidden_by == "accept":
         message = f"the `accept` setting of {here} excludes {there} from the namespace"
         cure = f"in {here}, add {there} to each `accept` entry that matches the namespace"
@@ -169,7 +171,8 @@ def _unusable(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator[
 
 
 def _not_listed(facts: ServiceFacts, clusters: list[str]) -> Trace:
-    names, unknown = joined(clusters), joined(facts.unknown_clusters)
+    names = joined(clusters)
+    unknown = joined(facts.unknown_clusters)
     message = f"the failover list leaves out the ready pods of {names}"
     cure = f"add {names} to {FAILOVER} in {facts.cluster}, or start pods in a listed cluster"
     if unknown:
@@ -236,7 +239,8 @@ def _without_pods(facts: ServiceFacts, exporters: list[str]) -> Trace:
     if not exporters:
         cure = "check its name, and export it from a cluster that runs it"
         return Trace(Step.NOT_EXPORTED, (), "no cluster exports it", cure)
-    message, fix = "no address is published", "check its EndpointSlices there"
+    message = "no address is published"
+    fix = "check its EndpointSlices there"
     if facts.has_services:
         message = "the Service selects no pod"
         fix = "correct the selector of the Service or of its backend"

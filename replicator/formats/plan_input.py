@@ -55,7 +55,8 @@ class PlanInput:
         Raises :class:`InputError` with the location; see :func:`parse_item` for the codes.
         """
         document = checked_document(document, source)
-        items, entries = document.get("items"), document.get("entries")
+        items = document.get("items")
+        entries = document.get("entries")
         if isinstance(items, list):
             self.items += parse_items(items, source)
         if isinstance(entries, list):
@@ -63,7 +64,8 @@ class PlanInput:
         self._complete.append(_complete_clusters(document))
 
     def _read_entries(self, rows: list[Any], source: str, *, endpoints: bool) -> None:
-        entries, exported = list[Item](), set[tuple[str, ServiceKey]]()
+        entries = list[Item]()
+        exported = set[tuple[str, ServiceKey]]()
         for index, row in enumerate(rows):
             where = f"{source}: entries[{index}]"
             stamp, element = _entry(row, where)
@@ -110,7 +112,8 @@ def _is_opt_in(element: list[Any]) -> bool:
 def parse_items(rows: list[Any], source: str) -> Iterator[Item]:
     """Yield the endpoints, skipping other kinds, which a newer version may have added."""
     for index, row in enumerate(rows):
-        where, fields = f"{source}: items[{index}]", mapping(row)
+        where = f"{source}: items[{index}]"
+        fields = mapping(row)
         if "apiVersion" in fields and "metadata" in fields:
             message = f"{where} is a Kubernetes object, not an element"
             raise InputError(message, cure="run `replicator encode` on it first")
@@ -129,7 +132,8 @@ def _complete_clusters(document: Json) -> frozenset[str] | None:
 
 
 def _entry_export(value: Json, where: str) -> ExportedService:
-    properties, created_at = value.get("properties", {}), value.get("created_at")
+    properties = value.get("properties", {})
+    created_at = value.get("created_at")
     if not isinstance(properties, dict) or not isinstance(created_at, str | None):
         message = f"{where}: the value is not a valid export state"
         raise InputError(message, cure=CURE)

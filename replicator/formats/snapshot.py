@@ -115,7 +115,8 @@ def entry_json(entry: Entry) -> Json:
 
 def legacy_entry_json(entry: Entry) -> Json:
     """Return the readable form that release 0.1 wrote for an entry."""
-    row, kind = entry_json(entry), unpack(entry[0])[0]
+    row = entry_json(entry)
+    kind = unpack(entry[0])[0]
     row["element"][0] = KIND_NAMES.get(kind, row["element"][0])
     if kind == CLUSTER and entry[2] == ADD:
         row["value"].update(zip(("shards", "layout"), plain(unpack(entry[3])[3:]), strict=False))
@@ -189,13 +190,15 @@ def building(
     entries: list[Json] = []
     items: list[EndpointItem] = []
     for state in ordered:
-        head, by_service = state.head, defaultdict[ServiceKey | None, list[Entry]](list)
+        head = state.head
+        by_service = defaultdict[ServiceKey | None, list[Entry]](list)
         for entry in sorted(state.entries, key=itemgetter(1)):
             entries.append(entry_json(entry))
             by_service[service_of(entry[0])].append(entry)
             if len(entries) % _STEP_ENTRIES == 0:
                 yield None
-        keys, rows = sorted(filter(None, by_service)), list[Entry]()
+        keys = sorted(filter(None, by_service))
+        rows = list[Entry]()
         for key in keys:
             rows += by_service[key]
             if len(rows) >= _STEP_ENTRIES or key == keys[-1]:
@@ -348,7 +351,10 @@ def decode_raw(text: str) -> Entry:
             case [[*whole], int(stamp), int(op), value]:
                 element = pack(whole)
             case _:
-                element, stamp, op, value = b"", 0, 0, None
+                element = b""
+                stamp = 0
+                op = 0
+                value = None
         content = pack(value)
         canonical = bool(element) and entry_bytes(element, stamp, op, content) == raw
     except (ValueError, CrdtError, ProtocolError) as error:

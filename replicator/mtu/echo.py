@@ -28,7 +28,9 @@ _NEVER_FRAGMENT = 2
 """``IP_PMTUDISC_DO``, which follows path MTU discovery as TCP does."""
 _TCP_INFO = struct.Struct("=5xB10xI48xI")
 """``tcpi_options``, ``tcpi_snd_mss`` and ``tcpi_rtt`` of Linux's ``struct tcp_info``."""
-_TCP_HEADER_BYTES, _TIMESTAMP_BYTES, _HAS_TIMESTAMPS = 20, 12, 1
+_TCP_HEADER_BYTES = 20
+_TIMESTAMP_BYTES = 12
+_HAS_TIMESTAMPS = 1
 _ERROR_BYTES = 16
 """The size of ``struct sock_extended_err``, which the sender's address follows."""
 _LARGEST = 65535
@@ -126,7 +128,8 @@ def known_mtu(address: str) -> int:
 
 async def send(method: Method, address: str, size: int, seconds: float) -> Reply:
     """Send an IP packet of ``size`` bytes, or an empty one for 0, and wait up to ``seconds``."""
-    family, ping = _family(address), method is Method.PING
+    family = _family(address)
+    ping = method is Method.PING
     try:
         sock = socket.socket(family.number, socket.SOCK_DGRAM, family.icmp if ping else 0)
     except OSError:
@@ -156,7 +159,8 @@ async def send(method: Method, address: str, size: int, seconds: float) -> Reply
 
 
 async def _readable(sock: socket.socket, seconds: float) -> None:
-    loop, ready = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    ready = asyncio.Event()
     loop.add_reader(sock, ready.set)
     try:
         with suppress(TimeoutError):

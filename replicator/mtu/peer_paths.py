@@ -23,7 +23,8 @@ REST_SECONDS = 280.0
 """The interval on a path that has passed. It leaves time to confirm a stall within five minutes."""
 _RETEST_SECONDS = 5.0
 """The interval in a black hole. After a test without a result, it doubles up to the rest."""
-_ROUNDS, _PAIRS = 2, 3
+_ROUNDS = 2
+_PAIRS = 3
 _log = structlog.get_logger()
 
 
@@ -42,7 +43,8 @@ class PeerPaths:
 
     def __init__(self, round_trips: Callable[[], Mapping[str, float]], clock: Clock) -> None:
         """``round_trips`` returns the round-trip time of each cluster that has a link."""
-        self._round_trips, self._clock = round_trips, clock
+        self._round_trips = round_trips
+        self._clock = clock
         self._holes: dict[str, MtuRow] = {}
         self._wanted: set[str] = set()
 
@@ -62,21 +64,26 @@ class PeerPaths:
         self._wanted.add(cluster)
 
     async def _watch(self, peer: Peer, dialer: PaddingDialer) -> None:
-        due_at, retry = -inf, _RETEST_SECONDS
+        due_at = -inf
+        retry = _RETEST_SECONDS
         while True:
             await self._clock.sleep(_RETEST_SECONDS)
-            now, rtt = self._clock.monotonic(), self._round_trips().get(peer.cluster)
+            now = self._clock.monotonic()
+            rtt = self._round_trips().get(peer.cluster)
             if peer.cluster in self._wanted:
                 self._wanted.remove(peer.cluster)
-                due_at, retry = now, _RETEST_SECONDS
+                due_at = now
+                retry = _RETEST_SECONDS
             if rtt is None or now < due_at:
                 continue
             first = await dialer.exchange_padding(peer.url, rtt, None)
             await self._judge(peer, dialer, rtt, first)
             if first is Exchange.COMPLETED:
-                due_at, retry = now + REST_SECONDS, _RETEST_SECONDS
+                due_at = now + REST_SECONDS
+                retry = _RETEST_SECONDS
             elif peer.cluster not in self._holes:
-                due_at, retry = now + retry, min(2 * retry, REST_SECONDS)
+                due_at = now + retry
+                retry = min(2 * retry, REST_SECONDS)
 
     async def _judge(self, peer: Peer, dialer: PaddingDialer, rtt: float, first: Exchange) -> None:
         cluster = peer.cluster

@@ -62,8 +62,11 @@ class PodPaths:
     ) -> None:
         """No round starts while ``is_failing_over``, because a round reads many services."""
         self._is_failing_over = is_failing_over
-        self._source, self._scope, self._packets = source, scope, packets
-        self._clock, self._rng = clock, rng
+        self._source = source
+        self._scope = scope
+        self._packets = packets
+        self._clock = clock
+        self._rng = rng
         self._known: dict[str, _Known] = {}
         self._clusters: dict[str, _Cluster] = {}
 
@@ -78,7 +81,8 @@ class PodPaths:
         await self._clock.sleep(_FIRST_SECONDS)
         async with asyncio.TaskGroup() as group:  # A slow round does not delay the next.
             while True:
-                scope, remote = self._scope(), sorted(self._source.remote_clusters())
+                scope = self._scope()
+                remote = sorted(self._source.remote_clusters())
                 names = [name for name in remote if not scope.why_not(name)]
                 self._known = {name: known for name, known in self._known.items() if name in names}
                 self._clusters = {
@@ -99,7 +103,8 @@ class PodPaths:
             self._clusters[cluster].turns.start_again()
 
     async def _round(self, name: str, cluster: _Cluster) -> None:
-        started, turns = self._clock.monotonic(), cluster.turns
+        started = self._clock.monotonic()
+        turns = cluster.turns
         for count, _ in enumerate(turns.sweep(started), 1):
             if count % _SERVICES_PER_STEP == 0:
                 await asyncio.sleep(0)
@@ -146,7 +151,8 @@ class PodPaths:
         return known.target if known and known.measurement.outcome is Outcome.BLACK_HOLE else None
 
     def _record(self, cluster: str, result: tuple[Target, Measurement] | None) -> None:
-        known, now = self._known.get(cluster), self._clock.monotonic()
+        known = self._known.get(cluster)
+        now = self._clock.monotonic()
         before = None if known is None else known.measurement.outcome
         after = None if result is None else result[1].outcome
         if known and now - known.tested_at < _MEMORY_SECONDS and _says_less(after, before):

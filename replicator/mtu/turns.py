@@ -22,7 +22,8 @@ SMALL_ROUND = 3
 """The number of first tests in a round, in a small cluster or behind a firewall."""
 _REST_SECONDS = 254.0
 """Ends just before the 17th round, which leaves time within five minutes for a test and a retry."""
-_SWEEP_ROUNDS, _SPREAD_ROUNDS = 4, 15
+_SWEEP_ROUNDS = 4
+_SPREAD_ROUNDS = 15
 """The most rounds to find a new path, and to reach its first test. Together under five minutes."""
 _FEW_SERVICES = 8
 """Up to this many services are all read in every round."""
@@ -51,14 +52,17 @@ class Turns:
     """The paths of one cluster, and the last test of each."""
 
     def __init__(self, source: ProbeTargets, cluster: str, rng: Random) -> None:
-        self._source, self._cluster, self._rng = source, cluster, rng
+        self._source = source
+        self._cluster = cluster
+        self._rng = rng
         self._turns: dict[Path, _Turn] = {}
         self._shares: list[dict[Path, list[ServiceKey]]] = [{} for _ in range(_SWEEP_ROUNDS)]
         self._endpoints: dict[ServiceKey, dict[Path, list[Endpoint]]] = {}
         """The services that this round's tests have read."""
         self._answers: dict[ServiceKey, bool] = {}
         """Whether the last test of a service, at any node, was conclusive."""
-        self._round, self._tested_at = 0, -inf
+        self._round = 0
+        self._tested_at = -inf
 
     def sweep(self, now: float) -> Iterator[None]:
         """Find the paths of the next share of the services. Yield after each service."""
@@ -69,7 +73,8 @@ class Turns:
         if len(services) > _FEW_SERVICES:
             # A service keeps its round when others come and go.
             services = [key for key in services if _share_of(key) == number]
-        share, new = dict[Path, list[ServiceKey]](), dict[Path, Target]()
+        share = dict[Path, list[ServiceKey]]()
+        new = dict[Path, Target]()
         for key in sorted(services):
             for path, endpoints in self._read(key).items():
                 share.setdefault(path, []).append(key)
@@ -136,13 +141,16 @@ class Turns:
             if not turn.retry:
                 turn.due_at = started + _REST_SECONDS
             turn.retry = may_retry and outcome is Outcome.NOT_CONNECTED
-            turn.outcome, turn.wanted, turn.running = outcome, False, False
+            turn.outcome = outcome
+            turn.wanted = False
+            turn.running = False
             turn.service = key if outcome in {Outcome.OK, Outcome.BLACK_HOLE} else None
             if outcome in _CONCLUSIVE:
                 turn.tried.discard(key)
             else:
                 turn.tried.add(key)
-            self._answers[key], self._tested_at = outcome in _CONCLUSIVE, started
+            self._answers[key] = outcome in _CONCLUSIVE
+            self._tested_at = started
 
     def start_again(self) -> None:
         """Test all paths early, beginning with those that have rested longest."""
@@ -168,7 +176,9 @@ def _share_of(key: ServiceKey) -> int:
 
 def _due(turns: Mapping[Path, _Turn], now: float, quota: int) -> list[Path]:
     """Return all rested paths, but only ``quota`` of those that can become due all at once."""
-    rested, untested, early = list[Path](), list[Path](), list[Path]()
+    rested = list[Path]()
+    untested = list[Path]()
+    early = list[Path]()
     for path, turn in turns.items():
         if turn.due_at <= now:
             (untested if turn.outcome in {None, Outcome.UNKNOWN} else rested).append(path)

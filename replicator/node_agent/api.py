@@ -63,7 +63,8 @@ class OrderWatch:
         self, namespace: str, name: str, update: Callable[[Document], None], clock: Clock
     ) -> None:
         self._machine = _OneObject(namespace, name, Random())  # noqa: S311 - jitter
-        self._update, self._clock = update, clock
+        self._update = update
+        self._clock = clock
         self._unreadable = ""
         self.token = b""
         """The secret with which the agent asks for reports; empty until it is known."""
@@ -104,7 +105,8 @@ class OrderWatch:
             self._update(Document())  # The agent's next renewal restores the orders.
 
     def _take(self, manifest: Manifest) -> None:
-        entries, document = manifest.get("binaryData") or {}, Document()
+        entries = manifest.get("binaryData") or {}
+        document = Document()
         self._unreadable = ""
         try:
             self.token = b64decode(entries.get(TOKEN_KEY) or "")

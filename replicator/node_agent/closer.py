@@ -40,12 +40,15 @@ _PATIENCE_SECONDS = 15.0
 """A kube-proxy that has not applied a change after this long is reported."""
 _HANDSHAKE_SECONDS = 1.3
 """Allows for one retransmitted SYN."""
-_FIRST_INTERVAL, _HELD_INTERVAL, _LONGEST_INTERVAL = 1.0, 4.0, 30.0
+_FIRST_INTERVAL = 1.0
+_HELD_INTERVAL = 4.0
+_LONGEST_INTERVAL = 30.0
 _HELD = frozenset({"kube_proxy_behind", "backend_answers", "test_incomplete"})
 """The reasons that are checked often, because doing so costs the API server nothing."""
 _STEPS = 4
 """Planned closings are spread over this many steps, one second apart."""
-_READS_PER_SECOND, _LONGEST_SPREAD = 200, 60.0
+_READS_PER_SECOND = 200
+_LONGEST_SPREAD = 60.0
 """The rate of API reads that all nodes together aim for, and the most that a node waits for it."""
 _REFUSAL_SECONDS = 120.0
 """How long a direct client's handshakes are refused. It outlasts several DNS caches in a row."""
@@ -96,8 +99,11 @@ class Closer:
     def __init__(
         self, host: Host, ready: Ready, clock: Clock, rng: Random, metrics: NodeMetrics
     ) -> None:
-        self._host, self._ready = host, ready
-        self._clock, self._rng, self._metrics = clock, rng, metrics
+        self._host = host
+        self._ready = ready
+        self._clock = clock
+        self._rng = rng
+        self._metrics = metrics
         self._jobs: dict[Target, _Job] = {}
         self._issued_ns = 0
         self._agents = frozenset[str]()
@@ -111,14 +117,18 @@ class Closer:
 
     def update(self, document: Document) -> None:
         """Replace the orders. One that is left out is cancelled, even during its sweep."""
-        before, self._jobs, now = self._jobs, {}, self._clock.monotonic()
-        self._issued_ns, self._agents = document.issued_ns, document.agents
+        before = self._jobs
+        self._jobs = {}
+        now = self._clock.monotonic()
+        self._issued_ns = document.issued_ns
+        self._agents = document.agents
         planned = {_service(order.target) for order in document.orders if not order.target.outage}
         spread = min(document.nodes * len(planned) / _READS_PER_SECOND, _LONGEST_SPREAD)
         for order in document.orders:
             wait = 0.0 if order.target.outage else self._turn * spread
             job = before.get(order.target) or _Job(order, now, now + wait, Repeats(now))
-            job.order, self._jobs[order.target] = order, job
+            job.order = order
+            self._jobs[order.target] = job
         self._changed.set()
         self._report()
 
@@ -172,7 +182,8 @@ class Closer:
         # Outages share one test, and the planned orders of a service share one read.
         sweeps: dict[tuple[bool, tuple[str, str] | None], _Work] = {}
         for job in due:
-            job.busy, target = True, job.order.target
+            job.busy = True
+            target = job.order.target
             flows = self._unheld(
                 job, flows_by_target.get(target, []), None if job in early else sync
             )
@@ -230,10 +241,12 @@ class Closer:
             else:
                 await self._close_planned(service, work)
         for job in work:
-            job.kept, job.keeping = job.keeping, Counter()
+            job.kept = job.keeping
+            job.keeping = Counter()
             wait = min(job.interval, _HELD_INTERVAL) if _HELD & job.kept.keys() else job.interval
             job.interval = min(max(2 * job.interval, _FIRST_INTERVAL), _LONGEST_INTERVAL)
-            job.busy, job.next_at = False, min(self._clock.monotonic() + wait, job.repeat_at)
+            job.busy = False
+            job.next_at = min(self._clock.monotonic() + wait, job.repeat_at)
         self._report()
 
     def _failed(self, work: _Work, error: Exception) -> None:
@@ -263,7 +276,8 @@ class Closer:
         last_answers = {job.order.target.cluster: job.silence.broken_at for job in by_time}
         dead: _Work = {}
         for job, flows in work.items():
-            target, unanswered = job.order.target, job.silence.unanswered(flows, began)
+            target = job.order.target
+            unanswered = job.silence.unanswered(flows, began)
             silent = [flow for flow in unanswered if results.get(flow) is Liveness.SILENT]
             answered = last_answers.get(target.cluster, -inf) >= job.arrived
             needed = job.silence.tests_needed(cluster_answered=answered, narrow=target.narrow)
@@ -343,7 +357,8 @@ class Closer:
                 self._record_closed(job, set(job_flows) - job.closed)
 
     def _record_closed(self, job: _Job, new: set[Flow]) -> None:
-        target, now = job.order.target, self._clock.monotonic()
+        target = job.order.target
+        now = self._clock.monotonic()
         for flow in new:
             if not flow.direct:
                 job.last_closing = job.scanned

@@ -58,7 +58,9 @@ class Connects:
     def __init__(
         self, permitted: Callable[[], Mapping[str, Socket]], dial: Dial, clock: Clock
     ) -> None:
-        self._permitted, self._dial, self._clock = permitted, dial, clock
+        self._permitted = permitted
+        self._dial = dial
+        self._clock = clock
         self._last_at = -inf
 
     async def connect(self, wanted: str, full_handshake: bool) -> Result:  # noqa: FBT001 - a callback

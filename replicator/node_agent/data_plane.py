@@ -66,7 +66,8 @@ class DataPlane:
     """The evidence about this node's Service proxy. Test connections go to ``service``."""
 
     def __init__(self, proxy: KubeProxy, service: Socket | None) -> None:
-        self._proxy, self._service = proxy, service
+        self._proxy = proxy
+        self._service = service
         self._healthy_at: float | None = None
         self._is_bypassed = False
 
@@ -111,7 +112,8 @@ async def _is_tracked(service: Socket) -> bool:
 
     It does not if a proxy translates addresses in ``connect()``. Raises OSError without an answer.
     """
-    (address, port), version = service, family(service[0])
+    (address, port) = service
+    version = family(service[0])
     with socket.socket(version) as client:
         client.settimeout(0)
         # A reset replaces the handshake's last ACK, so the server has no connection to log.

@@ -31,8 +31,10 @@ add rule {_TABLE} own meta priority {UNTRACKED} tcp flags == ack notrack
 add rule {_TABLE} exit {_OURS} ip saddr 127.0.0.1 counter drop
 add rule {_TABLE} exit {_OURS} ip6 saddr ::1 counter drop
 """
-_MAX_INTERFACES, _CONNECT_SECONDS = 8, 1.0
-_SIOCGIFADDR, _GLOBAL_SCOPE = 0x8915, "00"
+_MAX_INTERFACES = 8
+_CONNECT_SECONDS = 1.0
+_SIOCGIFADDR = 0x8915
+_GLOBAL_SCOPE = "00"
 
 
 class FirewallError(HostError):
@@ -81,7 +83,8 @@ async def _try(index: int, address: str) -> bool:
         ):
             client.bind((loopback, 0))
             client.setblocking(False)  # noqa: FBT003 - positional only
-            near, far = client.getsockname()[:2], server.getsockname()[:2]
+            near = client.getsockname()[:2]
+            far = server.getsockname()[:2]
             async with asyncio.timeout(_CONNECT_SECONDS):
                 await asyncio.get_running_loop().sock_connect(client, far)
             flow = Flow("TCP", near, far, far, near, established=True)

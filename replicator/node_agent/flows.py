@@ -14,7 +14,8 @@ RULE_SECONDS = 5
 """The kernel removes a connection from the rules after this long."""
 PRIORITY = 0x74830000
 """The socket priority by which the rules recognize our packets. A mark could change their route."""
-UNTRACKED, TRACKED = f"{PRIORITY >> 16:x}:0", f"{PRIORITY >> 16:x}:1"
+UNTRACKED = f"{PRIORITY >> 16:x}:0"
+TRACKED = f"{PRIORITY >> 16:x}:1"
 """In nft's notation: that priority, and the next one, of packets that conntrack must translate."""
 TRACKED_RULES = f"""
 add rule {{0}} meta priority {TRACKED} ct state established accept
@@ -86,8 +87,10 @@ def parse(line: str) -> Flow | None:
     protocol, state, *fields = match.groups()
     if state not in _OPEN and state != "SYN_SENT":
         return None
-    client, frontend = (fields[0], int(fields[2])), (fields[1], int(fields[3]))
-    backend, source = (fields[4], int(fields[6])), (fields[5], int(fields[7]))
+    client = (fields[0], int(fields[2]))
+    frontend = (fields[1], int(fields[3]))
+    backend = (fields[4], int(fields[6]))
+    source = (fields[5], int(fields[7]))
     established = protocol == "tcp" and state in _OPEN
     if frontend == backend and not established:
         return None

@@ -35,7 +35,9 @@ class Host:
 
     def __init__(self, proxy: KubeProxy, api_service: Socket | None = None) -> None:
         self._data_plane = DataPlane(proxy, api_service)
-        self._proxy, self._tap, self._refusals = proxy, Tap(), Refusals()
+        self._proxy = proxy
+        self._tap = Tap()
+        self._refusals = Refusals()
         self._rules_until = 0.0
         self._nft = asyncio.Lock()
         self._zones = {0}
@@ -81,7 +83,8 @@ class Host:
         """Return the wanted open connections, without holding the whole table in memory."""
         process = await system.start("conntrack", "--dump")
         assert process.stdout is not None  # noqa: S101 - it is a pipe
-        matching, rest = [], ""
+        matching = []
+        rest = ""
         try:
             while chunk := await process.stdout.read(_CHUNK_BYTES):
                 *lines, rest = (rest + chunk.decode(errors="replace")).split("\n")
@@ -152,7 +155,8 @@ class Host:
             await self._delete(expired, netlink.OPEN)
             if self._rules_until and (now or time > self._rules_until):
                 await nft(REMOVE_RULES)
-                self._rules_until, self._resetting = 0.0, {}
+                self._rules_until = 0.0
+                self._resetting = {}
                 self._repeats.clear()
 
     async def _delete(self, flows: Sequence[Flow], states: Container[int]) -> None:

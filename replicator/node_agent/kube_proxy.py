@@ -16,7 +16,8 @@ from urllib.parse import urljoin
 import aiohttp
 import orjson
 
-HEALTH_URL, METRICS_URL = "http://127.0.0.1:10256/livez", "http://127.0.0.1:10249/metrics"
+HEALTH_URL = "http://127.0.0.1:10256/livez"
+METRICS_URL = "http://127.0.0.1:10249/metrics"
 _ASSUMED_LAG = 11.0
 """Without metrics, allow for a minimum sync period of 10 s, as on GKE."""
 _MARGIN = 0.1
@@ -69,7 +70,9 @@ class KubeProxy:
     def __init__(
         self, http: aiohttp.ClientSession, health: str = HEALTH_URL, metrics: str = METRICS_URL
     ) -> None:
-        self._http, self.health_url, self._metrics_url = http, health, metrics
+        self._http = http
+        self.health_url = health
+        self._metrics_url = metrics
         self._pending_at = ""
         """The last mark at which changes were pending. Their count drops when a sync begins."""
         self._families: dict[str, _Family] = {}
@@ -118,7 +121,8 @@ class KubeProxy:
         )
         for name, at in written.items():
             self._follow(name, _Totals(at, seconds.get(name, 0.0), syncs.get(name, 0.0)))
-        mark, family = str(written[latest]), self._families[latest]
+        mark = str(written[latest])
+        family = self._families[latest]
         # The next sync may have taken the changes that the last one missed, and still be running.
         missed = was_pending and family.ran_at(queued.get(latest, 0.0))
         if missed or any(_gauge(text, "endpoint_changes_pending").values()):

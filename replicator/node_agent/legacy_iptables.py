@@ -10,8 +10,10 @@ import struct
 from pathlib import Path
 
 # From linux/netfilter_ipv4/ip_tables.h. IPv6 has the same numbers and layouts.
-_GET_INFO, _GET_ENTRIES = 64, 65
-_INFO, _ENTRIES = struct.Struct("32s48xI"), struct.Struct("32sI0Q")
+_GET_INFO = 64
+_GET_ENTRIES = 65
+_INFO = struct.Struct("32s48xI")
+_ENTRIES = struct.Struct("32sI0Q")
 _CHAIN_HEAD = struct.Struct("30s30s")
 """A chain begins with the target ERROR, whose argument is the chain's name."""
 _FAMILIES = {
@@ -44,7 +46,8 @@ def _entries(version: socket.AddressFamily, table: bytes) -> bytes:
 
 def _ask(raw: socket.socket, level: int, option: int, request: bytes) -> bytes:
     """Call getsockopt with a filled buffer, which Python's own method cannot."""
-    buffer, size = ctypes.create_string_buffer(request, len(request)), ctypes.c_uint(len(request))
+    buffer = ctypes.create_string_buffer(request, len(request))
+    size = ctypes.c_uint(len(request))
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.getsockopt(raw.fileno(), level, option, buffer, ctypes.byref(size)):
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

@@ -21,11 +21,14 @@ from replicator.node_agent.packets import ACK, RST, SEQUENCES, SYN, Segment
 _WATCH_SECONDS = 0.1
 _ROUND_SECONDS = 0.255
 """Linux answers once in 0.5 s, so every second round is a new chance."""
-_SAMPLE, _OTHER_ROUNDS, _PROMPTS = 4, 3, 4
+_SAMPLE = 4
+_OTHER_ROUNDS = 3
+_PROMPTS = 4
 _MAX_CONNECTIONS = 4_000
 """Bounds the memory and the duration of a test. The next test takes the remaining connections."""
 _BATCH = 100
-_NEAR, _FAR = (1, 2), (1, 1 << 12, 1 << 17, 1 << 22)
+_NEAR = (1, 2)
+_FAR = (1, 1 << 12, 1 << 17, 1 << 22)
 """How far keepalives lie back, in the first round and later.
 
 A server that missed data answers only those before the gap. The offsets vary because conntrack
@@ -68,7 +71,8 @@ class LivenessTest:
         self._answering: set[Socket] = set()
         self._silent: set[Flow] = set()
         self._open: dict[Flow, _Connection] = {}
-        counts, start = Counter[Socket](), _WATCH_SECONDS
+        counts = Counter[Socket]()
+        start = _WATCH_SECONDS
         for flow in flows[:_MAX_CONNECTIONS]:
             counts[flow.backend] += 1
             if counts[flow.backend] <= _SAMPLE:

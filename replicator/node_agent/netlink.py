@@ -17,29 +17,62 @@ from typing import NamedTuple
 from replicator.node_agent.flows import Flow, Socket, family
 
 # From linux/netlink.h and linux/rtnetlink.h.
-_ROUTE, _NETFILTER = 0, 12
-_HEADER, _ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")
-_REQUEST, _ACKNOWLEDGE, _ERROR, _NESTED = 1, 4, 2, 0x8000
-_GET_ROUTE, _ROUTE_DESTINATION, _LOCAL_ROUTE = 26, 1, 2
-_DUMP, _DONE, _DUMP_BYTES = 0x300, 3, 1 << 16
-_UNICAST_ROUTE, _ROUTE_INTERFACE, _GATEWAY, _VIA = 1, 4, 5, 18
-_GET_LINK, _LINK_INFO, _LINK_KIND = 18, 18, 1
-_ROUTE_HEADER, _LINK_HEADER = struct.Struct("=BB5xB4x"), struct.Struct("=4xi8x")
+_ROUTE = 0
+_NETFILTER = 12
+_HEADER = struct.Struct("=IHHII")
+_ATTRIBUTE = struct.Struct("=HH")
+_REQUEST = 1
+_ACKNOWLEDGE = 4
+_ERROR = 2
+_NESTED = 0x8000
+_GET_ROUTE = 26
+_ROUTE_DESTINATION = 1
+_LOCAL_ROUTE = 2
+_DUMP = 0x300
+_DONE = 3
+_DUMP_BYTES = 1 << 16
+_UNICAST_ROUTE = 1
+_ROUTE_INTERFACE = 4
+_GATEWAY = 5
+_VIA = 18
+_GET_LINK = 18
+_LINK_INFO = 18
+_LINK_KIND = 1
+_ROUTE_HEADER = struct.Struct("=BB5xB4x")
+_LINK_HEADER = struct.Struct("=4xi8x")
 # From linux/netfilter/nfnetlink_conntrack.h.
-_GET_ENTRY, _DELETE_ENTRY = 0x101, 0x102
-_ORIGINAL, _REPLY, _PROTOCOL_INFO, _ID, _ZONE = 1, 2, 4, 12, 18
-_ADDRESSES, _PORTS = 1, 2
-_NUMBER, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
+_GET_ENTRY = 0x101
+_DELETE_ENTRY = 0x102
+_ORIGINAL = 1
+_REPLY = 2
+_PROTOCOL_INFO = 4
+_ID = 12
+_ZONE = 18
+_ADDRESSES = 1
+_PORTS = 2
+_NUMBER = 1
+_SOURCE_PORT = 2
+_DESTINATION_PORT = 3
 _TCP_INFO = _TCP_STATE = 1
 _ADDRESS_TYPES = {socket.AF_INET: (1, 2), socket.AF_INET6: (3, 4)}
 _PROTOCOLS = {"TCP": socket.IPPROTO_TCP, "UDP": socket.IPPROTO_UDP}
 # From linux/netfilter/nf_tables.h.
-_GET_CHAIN, _CHAIN_TABLE, _CHAIN_NAME = 0xA04, 1, 3
+_GET_CHAIN = 0xA04
+_CHAIN_TABLE = 1
+_CHAIN_NAME = 3
 # From linux/netfilter/nfnetlink_log.h.
-_LOG_PACKET, _LOG_CONFIG, _PAYLOAD = 0x400, 0x401, 9
-_COMMAND, _MODE, _THRESHOLD, _BIND, _COPY_PACKET = 1, 2, 5, 1, 2
+_LOG_PACKET = 0x400
+_LOG_CONFIG = 0x401
+_PAYLOAD = 9
+_COMMAND = 1
+_MODE = 2
+_THRESHOLD = 5
+_BIND = 1
+_COPY_PACKET = 2
 _SO_RCVBUFFORCE = 33
-_LOG_BYTES, _COPIED_BYTES, _MAX_READS = 8 << 20, 80, 50_000
+_LOG_BYTES = 8 << 20
+_COPIED_BYTES = 80
+_MAX_READS = 50_000
 
 HANDSHAKE = frozenset({1})
 """The conntrack state SYN_SENT."""
@@ -183,7 +216,8 @@ def _dump(kind: int, body: bytes) -> Iterator[bytes]:
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _ROUTE) as link:
         link.send(_HEADER.pack(_HEADER.size + len(body), kind, _REQUEST | _DUMP, 0, 0) + body)
         while True:
-            responses, offset = link.recv(_DUMP_BYTES, socket.MSG_DONTWAIT), 0
+            responses = link.recv(_DUMP_BYTES, socket.MSG_DONTWAIT)
+            offset = 0
             while offset < len(responses):
                 length, kind, *_ = _HEADER.unpack_from(responses, offset)
                 response = responses[offset + _HEADER.size : offset + length]
@@ -219,7 +253,8 @@ def _attribute(kind: int, value: bytes) -> bytes:
 
 
 def _attributes(data: bytes) -> dict[int, bytes]:
-    attributes, offset = {}, 0
+    attributes = {}
+    offset = 0
     while offset < len(data):
         length, kind = _ATTRIBUTE.unpack_from(data, offset)
         attributes[kind & ~_NESTED] = data[offset + _ATTRIBUTE.size : offset + length]

@@ -21,7 +21,8 @@ from typing import Any, NamedTuple, TypeVar
 
 import orjson
 
-KEY, KEY_V1 = "orders-2.json.gz", "orders.json.gz"
+KEY = "orders-2.json.gz"
+KEY_V1 = "orders.json.gz"
 """The entries in the ConfigMap's ``binaryData``."""
 MAX_BYTES = 2 << 20
 """The limit of the orders' values before compression, which bounds a node agent's memory."""
@@ -29,7 +30,9 @@ MAX_STORED_BYTES = 700 << 10
 """The limit of both entries together, which leaves room for others in a ConfigMap's 1 MiB."""
 VALID_SECONDS = 45.0
 """Node agents ignore a document that the agent has not renewed for this long."""
-_PLANNED, _OUTAGE, _NARROW_OUTAGE = "planned", "outage", "narrow_outage"
+_PLANNED = "planned"
+_OUTAGE = "outage"
+_NARROW_OUTAGE = "narrow_outage"
 _V1_COLUMNS = (
     "namespace",
     "service",
@@ -104,7 +107,8 @@ def encode(document: Document) -> dict[str, bytes]:
         return gzip.compress(text, compresslevel=6, mtime=0)
 
     wide = (order for order in document.orders if order.frontends and not order.target.narrow)
-    rows, agents = list(map(_fields_of, document.orders)), sorted(document.agents)
+    rows = list(map(_fields_of, document.orders))
+    agents = sorted(document.agents)
     return {
         KEY: entry(2, revision=2, nodes=document.nodes, agents=agents, orders=rows),
         KEY_V1: entry(1, orders=list(map(_v1_row, wide))),

@@ -9,9 +9,14 @@ from typing import NamedTuple
 
 from replicator.node_agent.flows import Flow, Socket, family
 
-SYN, RST, ACK = 0x02, 0x04, 0x10
+SYN = 0x02
+RST = 0x04
+ACK = 0x10
 SEQUENCES = 1 << 32
-_IPV4, _TTL, _TCP_BYTES, _IPV6_BYTES = 4, 64, 20, 40
+_IPV4 = 4
+_TTL = 64
+_TCP_BYTES = 20
+_IPV6_BYTES = 40
 _TCP = struct.Struct("!HHIIBBH")
 _STALE = 2
 """A keepalive acknowledges this much less than the client did.
@@ -61,7 +66,8 @@ def keepalives(flow: Flow, client: Segment, offsets: Iterable[int]) -> list[Segm
 def encode(segment: Segment) -> bytes:
     """Return the IP packet."""
     sender, receiver, flags, seq, ack, window = segment
-    version, tcp = family(sender[0]), socket.IPPROTO_TCP
+    version = family(sender[0])
+    tcp = socket.IPPROTO_TCP
     addresses = socket.inet_pton(version, sender[0]) + socket.inet_pton(version, receiver[0])
     start = _TCP.pack(sender[1], receiver[1], seq, ack, 5 << 4, flags, window)
     summed = addresses + struct.pack("!HH", tcp, _TCP_BYTES) + start
@@ -75,10 +81,14 @@ def decode(packet: bytes) -> Segment | None:
     """Parse the start of an IP packet; None unless a TCP header follows the IP header."""
     try:
         if packet[0] >> 4 == _IPV4:
-            version, protocol, start = socket.AF_INET, packet[9], 4 * (packet[0] & 0xF)
+            version = socket.AF_INET
+            protocol = packet[9]
+            start = 4 * (packet[0] & 0xF)
             addresses = packet[12:16], packet[16:20]
         else:
-            version, protocol, start = socket.AF_INET6, packet[6], _IPV6_BYTES
+            version = socket.AF_INET6
+            protocol = packet[6]
+            start = _IPV6_BYTES
             addresses = packet[8:24], packet[24:40]
         from_port, to_port, seq, ack, _, flags, window = _TCP.unpack_from(packet, start)
         sender, receiver = (socket.inet_ntop(version, address) for address in addresses)

@@ -17,7 +17,8 @@ from replicator.node_agent.system import nft
 
 _TABLE = "inet replicator-refuse"
 _REMOVE = f"add table {_TABLE}\ndelete table {_TABLE}\n"
-_LONGEST_SECONDS, _RENEW_SECONDS = 10, 5
+_LONGEST_SECONDS = 10
+_RENEW_SECONDS = 5
 """The rules stop matching unless they are renewed, even if the node agent is killed."""
 _FAMILIES = {"ip": "ipv4_addr", "ip6": "ipv6_addr"}
 _RESENT_SYN = "tcp flags & (syn|ack) == syn ct status & (confirmed|seen-reply|dnat) == confirmed"
@@ -35,7 +36,8 @@ class Refusals:
     """Keeps the node's rules in step with the handshakes to refuse."""
 
     def __init__(self) -> None:
-        self._applied, self._applied_at = Refused(), -inf
+        self._applied = Refused()
+        self._applied_at = -inf
 
     async def apply(self, refused: Refused) -> None:
         """Write, renew or remove the rules as needed, or raise :class:`HostError`."""
@@ -45,7 +47,8 @@ class Refusals:
                 await nft(_REMOVE)
                 self._applied = refused
         elif refused != self._applied or now >= self._applied_at + _RENEW_SECONDS:
-            self._applied, self._applied_at = refused, now  # A cancelled nft may add the table.
+            self._applied = refused  # A cancelled nft may add the table.
+            self._applied_at = now
             await nft(_rules(refused))
 
 
@@ -75,7 +78,8 @@ def _rules(refused: Refused) -> str:
         f"add rule {_TABLE} out {_RESENT_SYN} jump resent",
     ]
     for ip, kind in _FAMILIES.items():
-        end, ends = f"{kind} . inet_service", f"{ip} saddr . tcp sport . {ip} daddr . tcp dport"
+        end = f"{kind} . inet_service"
+        ends = f"{ip} saddr . tcp sport . {ip} daddr . tcp dport"
         for name, sockets in refused._asdict().items():
             lines += [
                 f"add set {_TABLE} {name}_{ip} {{ type {end}; flags timeout; }}",

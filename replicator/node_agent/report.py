@@ -66,11 +66,13 @@ async def count_open(
     Also returns whether all direct connections are included. They are if they fit, and if the
     addresses of the ``agents`` are given, whose probes must not count.
     """
-    translated, direct = Counter[tuple[Socket, Socket]](), Counter[tuple[Socket, Socket]]()
+    translated = Counter[tuple[Socket, Socket]]()
+    direct = Counter[tuple[Socket, Socket]]()
     clients = () if agents is None else host.clients()
 
     def tally(flow: Flow) -> bool:
-        counts, client = direct if flow.direct else translated, flow.client[0]
+        counts = direct if flow.direct else translated
+        client = flow.client[0]
         is_wanted = not flow.direct or (client in clients and client not in (agents or ()))
         if is_wanted and flow.established and len(counts) <= MAX_ROWS:
             counts[flow.frontend, flow.backend] += 1

@@ -13,7 +13,8 @@ class Scan:
     """One pass for some orders. The direct connections of the ``agents`` are probes."""
 
     def __init__(self, host: Host, orders: Sequence[Order], agents: Container[str]) -> None:
-        self._host, self._agents = host, agents
+        self._host = host
+        self._agents = agents
         self._translated: dict[tuple[str, str, int], list[Order]] = {}
         self._direct: dict[Socket, list[Target]] = {}
         for order in orders:
@@ -33,11 +34,13 @@ class Scan:
 
     def _targets_of(self, flow: Flow) -> Iterator[Target]:
         if flow.direct:
-            client, targets = flow.client[0], self._direct.get(flow.backend)
+            client = flow.client[0]
+            targets = self._direct.get(flow.backend)
             if targets and client in self._clients and client not in self._agents:
                 yield from targets
             return
-        (address, port), (backend, backend_port) = flow.frontend, flow.backend
+        (address, port) = flow.frontend
+        (backend, backend_port) = flow.backend
         for frontend in (address, ""):
             for order in self._translated.get((flow.protocol, frontend, port), ()):
                 matches = order.target.port == backend_port and backend in order.addresses

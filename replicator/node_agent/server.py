@@ -24,7 +24,8 @@ from replicator.transport.overload.connection_limiter import (
     listen,
 )
 
-_MAX_CONNECTIONS, _REQUEST_SECONDS = 64, 10.0
+_MAX_CONNECTIONS = 64
+_REQUEST_SECONDS = 10.0
 
 
 def application(

@@ -11,7 +11,8 @@ from replicator.node_agent.liveness import Liveness
 _ANSWER_SECONDS = 4.0
 """A backend that answered is left alone for this long."""
 _MEMORY_SECONDS = 60.0
-_FEW, _MANY = 4, 100
+_FEW = 4
+_MANY = 100
 
 
 def chances(connections: int) -> int:

@@ -16,7 +16,8 @@ CURE = (
     "run the chart's image as root with NET_ADMIN and NET_RAW on the host's network, "
     "on Linux 5.9 or later with the modules nft_reject_inet, nft_limit, nft_log and nfnetlink_log"
 )
-_IP_PKTINFO, _IPV6_FREEBIND = 8, 78
+_IP_PKTINFO = 8
+_IPV6_FREEBIND = 78
 _NO_ROUTE = {errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETDOWN, errno.EINVAL, errno.EACCES}
 """The last two come from blackhole and prohibit routes."""
 _ANY_ROUTE = {
@@ -55,10 +56,12 @@ class Sender:
         return self._send(untranslated, flow.backend[0], PRIORITY + 1)
 
     def _send(self, segment: Segment, towards: str, priority: int) -> bool:
-        version, source = family(towards), segment.sender[0]
+        version = family(towards)
+        source = segment.sender[0]
         if self._interface:
             source, towards = _ANY_ROUTE[version]
-        packet, route = encode(segment), _routed_from(source, self._interface)
+        packet = encode(segment)
+        route = _routed_from(source, self._interface)
         key = version, priority
         for _ in range(2):
             if key not in self._sockets:

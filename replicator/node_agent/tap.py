@@ -36,7 +36,8 @@ def _rules() -> str:
         f"add rule {_TABLE} own meta priority {UNTRACKED} tcp flags == ack notrack",
     ]
     for ip, address in _FAMILIES.items():
-        end, ends = f"{address} . inet_service", f"{ip} saddr . tcp sport . {ip} daddr . tcp dport"
+        end = f"{address} . inet_service"
+        ends = f"{ip} saddr . tcp sport . {ip} daddr . tcp dport"
         rates = f"type {end} . {end}; flags dynamic, timeout; timeout 2s; size 1048576;"
         copy = f"update @rates_{ip} {{ {ends} limit rate 8/second }} log group {_GROUP}"
         to_backend = f"ct direction original ct reply {ip} saddr . ct reply proto-src"
@@ -63,7 +64,8 @@ class Tap:
     async def test(self, flows: Sequence[Flow], chances: int) -> dict[Flow, Liveness]:
         """Test established connections, or raise :class:`HostError`."""
         now = asyncio.get_running_loop().time
-        test, deadline = LivenessTest(flows, chances), now() + _LONGEST_SECONDS
+        test = LivenessTest(flows, chances)
+        deadline = now() + _LONGEST_SECONDS
         self._read()  # Older packets are no evidence for this test.
         self._tests.append(test)
         try:

@@ -57,7 +57,8 @@ class Comparison:
     """The changes that lead from the first side to the second."""
 
     def __init__(self, first: Side, second: Side, wall_ns: int) -> None:
-        self._sides, self._wall_ns = (first, second), wall_ns
+        self._sides = (first, second)
+        self._wall_ns = wall_ns
         self.limits = [
             f"the agent of {side.name} is older than 1.8, so only addresses and stamps are compared"
             for side in self._sides
@@ -92,7 +93,8 @@ class Comparison:
     def _conflicts(self) -> Iterator[Json]:
         first, second = (side.heads for side in self._sides)
         for cluster in sorted(first.keys() & second.keys()):
-            head, other = first[cluster], second[cluster]
+            head = first[cluster]
+            other = second[cluster]
             if (
                 head.version == other.version
                 and head.root
@@ -122,7 +124,8 @@ class Comparison:
     def _element_row(
         self, entry: StatedEntry, pair: tuple[StatedEntry | None, StatedEntry | None]
     ) -> Json:
-        kind, element = entry.kind, entry.element
+        kind = entry.kind
+        element = entry.element
         values = [
             None
             if candidate is None or candidate.removed
@@ -161,7 +164,8 @@ class Comparison:
             pair = first.get(topic), second.get(topic)
             if _rank(pair[0]) == _rank(pair[1]):
                 continue
-            newer, (kind, subject) = max(filter(None, pair), key=_rank), topic
+            newer = max(filter(None, pair), key=_rank)
+            (kind, subject) = topic
             values = [None if decision is None else _decision_value(decision) for decision in pair]
             yield self._change(values, _Lag(int(newer is pair[0]), newer.at)) | {
                 "cluster": subject.cluster or None,
@@ -173,7 +177,8 @@ class Comparison:
 
     def _change(self, values: list[Json | None], lag: _Lag) -> Json:
         """``op`` is what the side that is behind lacks, whereas ``change`` follows their order."""
-        (before, after), behind = values, self._sides[lag.behind]
+        (before, after) = values
+        behind = self._sides[lag.behind]
         seconds = None if lag.since is None else max(0, self._wall_ns - lag.since) * 1e-9
         in_transit = behind.is_agent and seconds is not None and seconds <= _LATE_SECONDS
         in_transit = in_transit and self._only_endpoints_of is None

@@ -39,9 +39,11 @@ def merge(states: Sequence[State], wall_ns: int) -> State:
     """Return an agent's state at ``wall_ns``. The order and repetition of states do not matter."""
     result = combine(states)
     decisions = result.decisions()
-    in_force, orphans = holding(decisions, wall_ns), result.kept_decisions
+    in_force = holding(decisions, wall_ns)
+    orphans = result.kept_decisions
     for cluster, copy in list(result.copies.items()):
-        member, epoch = in_force.get((MEMBER, Subject(cluster))), copy.head.epoch
+        member = in_force.get((MEMBER, Subject(cluster)))
+        epoch = copy.head.epoch
         if is_forgotten(member) or (epoch != NO_EPOCH and not takes(member, epoch)):
             orphans += result.copies.pop(cluster).entries
     forgotten = {
@@ -103,7 +105,8 @@ def _content_order(copy: Copy) -> tuple[object, ...]:
 
 
 def _last_writes(entries: Iterable[StatedEntry]) -> list[StatedEntry]:
-    elements, winners = LWWElementSet[bytes](), dict[bytes, StatedEntry]()
+    elements = LWWElementSet[bytes]()
+    winners = dict[bytes, StatedEntry]()
     for entry in entries:
         if elements.put(entry.key, LWWEntry(entry.stamp, entry.removed, entry.value)):
             winners[entry.key] = entry
@@ -149,7 +152,8 @@ def merge_notes(states: Sequence[State], result: State) -> Iterator[str]:
     for cluster in sorted({copy.head.origin for copy in copies} - result.copies.keys()):
         yield f"the state of {cluster} is left out, because an operator forgot that cluster"
     for copy in copies:
-        cluster, head = copy.head.origin, copy.head
+        cluster = copy.head.origin
+        head = copy.head
         used = result.copies.get(cluster, copy)
         if copy.signed and len(copy.entries) != head.count:
             yield (

@@ -115,7 +115,8 @@ class _FileCluster(ServiceCatalog):
                 self._listed.add((namespace, service_label(item.manifest)[0]))
 
     def local(self, key: ServiceKey) -> LocalService:
-        local, published = super().local(key), self.published.get(key)
+        local = super().local(key)
+        published = self.published.get(key)
         if published is None:
             return local
         if not self.lists_endpoints(local):
@@ -207,7 +208,8 @@ def plan_objects(
     )
     clock = _SkippingClock()
     if config is not None:
-        namespaces, fallback = config.target.namespaces, bool(config.target.fallback)
+        namespaces = config.target.namespaces
+        fallback = bool(config.target.fallback)
         settings = replace(
             settings,
             allowed=config.allowed,
@@ -224,7 +226,8 @@ def plan_objects(
         settings, clusters, others, clock, defects=Uncontained(clock), inventory_type=_FileInventory
     )
     inventory = planner.inventory
-    inventory.listed, inventory.imports_served = True, mcs and not settings.files
+    inventory.listed = True
+    inventory.imports_served = mcs and not settings.files
     planned = Planned(warnings + others.warnings)
     for key in sorted(inventory.services() | others.local.keys() | target.owned_services()):
         before = target.objects(key)
@@ -246,7 +249,8 @@ def _settle(
     key: ServiceKey, planner: ServicePlanner, target: _FileCluster, clock: _SkippingClock
 ) -> list[str]:
     """Apply the plans of one service to ``target`` until none has a write. Return the warnings."""
-    existing, warnings = target.service_import(key), list[str]()
+    existing = target.service_import(key)
+    warnings = list[str]()
     foreign = existing is not None and not names.is_our_import(existing)
     for number in range(_PASSES):
         clock.elapsed += max(FAILBACK_SECONDS, GRACE_SECONDS)
@@ -292,7 +296,8 @@ def _assumed_exports(
         if item.key not in described:
             named = {port.name: port.protocol for port in item.endpoint.ports or ()}
             ports.setdefault(item.key, {}).update(named)
-    assumed, warnings = {}, []
+    assumed = {}
+    warnings = []
     for key, named in ports.items():
         existing = target.service_import(key)
         if existing is None and target.local(key).joined is not None:

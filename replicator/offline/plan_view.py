@@ -36,7 +36,8 @@ class FileView(RemoteView):
         clock: Clock,
     ) -> None:
         """``assumed`` holds the exports of services for which ``inputs`` has only endpoints."""
-        self._knows, self.warnings = inputs.knows, list[str]()
+        self._knows = inputs.knows
+        self.warnings = list[str]()
         table = holding(counting(inputs.decisions), clock.wall_ns())
         decisions = SimpleNamespace(
             rules=Rules(table),
@@ -92,7 +93,8 @@ class FileView(RemoteView):
         assumed = {**alike, **assumed}
         try:
             for item in (candidate for candidate in inputs.items if candidate.key not in invalid):
-                name, export = item.stamp.cluster, assumed.get(item.key, ExportedService())
+                name = item.stamp.cluster
+                export = assumed.get(item.key, ExportedService())
                 element = endpoint_element(name, item.key, item.endpoint)
                 rows.append((item.stamp.nanotime, element, endpoint_value(item.endpoint), name))
                 rows.append((-1, *export_entry(name, item.key, export), name))

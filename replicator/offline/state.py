@@ -186,7 +186,8 @@ def _signed_entries(decoded: Decoded) -> list[StatedEntry]:
     """Convert the entries without the checks of :func:`parse_entries`, which decoding has made."""
     entries = []
     for (_, nanotime, op, _), row in zip(decoded.entries, decoded.rows, strict=True):
-        element, value = row["element"], row["value"]
+        element = row["element"]
+        value = row["value"]
         stamp = Stamp(nanotime, element[1])
         entries.append(StatedEntry(pack(element), element, stamp, op == REMOVE, value, row["raw"]))
     return entries
@@ -259,7 +260,8 @@ def parse_entries(rows: Iterable[object], source: str) -> list[StatedEntry]:
         try:
             entries.append(_parse_entry(row))
         except (StampError, CanonicalError, InputError) as error:
-            message, code = f"{source}: entry {index}: {error}", ForeignCode(error.code)
+            message = f"{source}: entry {index}: {error}"
+            code = ForeignCode(error.code)
             raise InputError(message, cure="correct that entry", code=code) from error
     return entries
 
@@ -272,7 +274,10 @@ def _parse_entry(row: object) -> StatedEntry:
         shown = json.dumps(op[:40]) if isinstance(op, str) else "not a string"
         message = f"op is {shown}; expected add or remove"
         raise InputError(message, code="bad_entry")
-    element, value, raw = row["element"], row.get("value"), row.get("raw")
+    element = row["element"]
+    value = row.get("value")
+    raw = row.get("raw")
     pack(value)  # Raises unless the value has a canonical form.
-    stamp, raw = Stamp.parse(row["tag"]), raw if isinstance(raw, str) else None
+    stamp = Stamp.parse(row["tag"])
+    raw = raw if isinstance(raw, str) else None
     return StatedEntry(pack(element), element, stamp, op == "remove", value, raw)

@@ -211,7 +211,9 @@ def verify(snapshot: Snapshot, verifier: Verifier | None) -> list[Verdict]:
     origin that was removed with all its entries is detected only if it exported the snapshot.
     """
     claims = _claims(snapshot)
-    verdicts, items, complete = [], [], True
+    verdicts = []
+    items = []
+    complete = True
     known: set[str] = set()
     for stated in snapshot.origins:
         claim = claims.pop(stated.cluster, _Claim())

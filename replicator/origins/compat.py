@@ -32,7 +32,8 @@ def _read(element: bytes, stamp: int, value: bytes) -> d.Decision | None:
         ] if kind != d.MEMBER:
             subject = d.Subject(cluster, namespace, name)
         case [5, _, str(cluster)], [verb, int(order), _, str(by), *_]:
-            kind, subject = d.MEMBER, d.Subject(cluster)
+            kind = d.MEMBER
+            subject = d.Subject(cluster)
             setting = d.FORGOTTEN if verb == "forget" else d.ADMITTED
         case _:
             return None
@@ -82,7 +83,8 @@ def load(data: bytes) -> d.Table:
 
 
 def _command(decision: d.Decision) -> str:
-    cluster, key = decision.subject.cluster, decision.subject.key
+    cluster = decision.subject.cluster
+    key = decision.subject.key
     command = {
         d.MEMBER: f"forget {cluster}",
         d.DRAIN: f"drain {cluster}" + " --last" * (decision.setting == d.DRAINED_LAST),

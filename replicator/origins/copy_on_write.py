@@ -79,7 +79,8 @@ def put_all(blocks: Blocks, items: Collection[bytes]) -> Blocks:
     """Return the blocks with one or more new ``items`` inserted."""
     if len(blocks) <= 1 and sum(map(len, blocks)) + len(items) <= BLOCK:
         return (tuple(sorted(chain(*blocks, items))),)
-    result, new = list(blocks or ((),)), sorted(items)
+    result = list(blocks or ((),))
+    new = sorted(items)
     # Each block is copied once, and from the last one, so that the places of the others stay.
     for at, additions in groupby(reversed(new), partial(_place, blocks)):
         block = tuple(sorted(chain(result[at], additions)))

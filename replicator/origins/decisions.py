@@ -27,11 +27,18 @@ from replicator.errors import InputError
 from replicator.origins.schema import DECISION, unpack
 from replicator.protocol.signatures import Signed, Signer
 
-MEMBER, DRAIN, WEIGHT, STALE = "member", "drain", "weight", "stale"
-FORGOTTEN, ADMITTED = "forgotten", "admitted"
-UNDRAINED, DRAINED, DRAINED_LAST = "undrained", "drained", "drained-last"
+MEMBER = "member"
+DRAIN = "drain"
+WEIGHT = "weight"
+STALE = "stale"
+FORGOTTEN = "forgotten"
+ADMITTED = "admitted"
+UNDRAINED = "undrained"
+DRAINED = "drained"
+DRAINED_LAST = "drained-last"
 """Drain settings. ``drained-last`` also drains a Service's last ready endpoints."""
-EVACUATE, EVACUATED = "evacuate", "evacuated"
+EVACUATE = "evacuate"
+EVACUATED = "evacuated"
 """Extends a drain to local clients. It is a separate decision, which version 1.0 ignores."""
 CLOSE = "close-connections"
 """Gives a drain a closing delay, such as ``30s``. Versions before 1.3 ignore this decision."""
@@ -203,7 +210,8 @@ def _from_fields(about: Sequence[Any], fields: Sequence[Any]) -> Decision | None
         isinstance(part, bytes) for part in (signature, *chain)
     ):
         return None
-    kind, subject = about[0], Subject(*about[1:])
+    kind = about[0]
+    subject = Subject(*about[1:])
     right = order > 0 and is_label(by) and len(reason) <= MOST_REASON and chain
     if not right or not is_valid(kind, subject, setting):
         return None
@@ -419,7 +427,8 @@ class Rules:
         if not self.settings:
             return UNTOUCHED
         get = self.settings.get
-        whole, service = Subject(cluster), Subject(cluster, key.namespace, key.name)
+        whole = Subject(cluster)
+        service = Subject(cluster, key.namespace, key.name)
         drains = (get((DRAIN, whole)), get((DRAIN, service)))
         weight = get((WEIGHT, service), get((WEIGHT, whole), FULL_WEIGHT))
         last = DRAINED_LAST in drains
@@ -431,10 +440,8 @@ class Rules:
     def service_drain(self, cluster: str, key: ServiceKey) -> Traffic:
         """Return only the drain that names this Service, which alone applies to its members."""
         service = Subject(cluster, key.namespace, key.name)
-        drain, evacuated = (
-            self.settings.get((DRAIN, service)),
-            self.settings.get((EVACUATE, service)),
-        )
+        drain = self.settings.get((DRAIN, service))
+        evacuated = self.settings.get((EVACUATE, service))
         last = drain == DRAINED_LAST
         return Traffic(last or drain == DRAINED, last, evacuated=evacuated == EVACUATED)
 

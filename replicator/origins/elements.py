@@ -19,7 +19,9 @@ from crdt import pack
 from replicator.origins.schema import ATTRIBUTE_FIELDS, CLUSTER, ENDPOINT, EXPORT, unpack
 from replicator.protocol.codec import pack_plain
 
-_READY, _SERVING, _TERMINATING = 1, 2, 4
+_READY = 1
+_SERVING = 2
+_TERMINATING = 4
 _OF_A_SERVICE = frozenset((ENDPOINT, EXPORT))
 MOST_UNREADABLE = 100
 """This many names of the greatest length fit into one entry."""

@@ -54,12 +54,14 @@ class Intake:
 
     def drop(self) -> None:
         """End the transfer but keep ``prepared`` and ``received`` for the commit."""
-        self.phase, self.staging = Phase.NOTHING, None
+        self.phase = Phase.NOTHING
+        self.staging = None
 
     def clear(self) -> None:
         """End the transfer and discard all its data."""
         self.drop()
-        self.prepared, self.received = None, []
+        self.prepared = None
+        self.received = []
 
     @property
     def size(self) -> int:
@@ -91,12 +93,15 @@ class Intake:
         oversized transfer is discarded and raises :class:`~replicator.errors.ProtocolError`
         (``too_large``).
         """
-        staging, phase = self.staging, self.phase
+        staging = self.staging
+        phase = self.phase
         if staging is None or self._begins(chunk, staging):
             phase = Phase.SNAPSHOT if chunk.snapshot else Phase.DELTA
             start = 0 if chunk.snapshot else elements.version.stamp
             staging = Staging(epoch=chunk.epoch, start=start, replaces=chunk.snapshot)
-            self._bytes, self.received, self.prepared = 0, [], None
+            self._bytes = 0
+            self.received = []
+            self.prepared = None
         self.drop()
         self._bytes += sum(len(entry[0]) + len(entry[3]) for entry in chunk.entries)
         if self._bytes > self.limit or len(staging.entries) > self._most:
@@ -108,7 +113,8 @@ class Intake:
             staging.add(chunk.start, chunk.to, chunk.entries)
         except GapError:
             return False
-        self.staging, self.phase = staging, phase
+        self.staging = staging
+        self.phase = phase
         if chunk.head is None or chunk.snapshot or self.prepared is not None or count:
             # Build the index incrementally to keep the commit short.
             if self.prepared is None:

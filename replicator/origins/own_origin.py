@@ -275,7 +275,8 @@ class OwnOrigin:
 
     def continue_in(self, epoch: int) -> None:
         """Start ``epoch`` based on the last head, so peers can continue with deltas (rule C10)."""
-        self.epoch, self._moved = epoch, True
+        self.epoch = epoch
+        self._moved = True
         if self.head is not None:
             self._continues = Base(self.head.epoch, self.head.stamp, self.head.root)
 
@@ -312,9 +313,11 @@ class OwnOrigin:
             if at > floor:
                 break
             self._hold(element, -(element not in self._pending))
-        first, self._first = self._first, None
+        first = self._first
+        self._first = None
         if first is not None:
-            self.elements, self.index = first.elements, first.index
+            self.elements = first.elements
+            self.index = first.index
         self.elements.advance(
             () if first else entries, version=Version(self.epoch, stamp), floor=floor
         )
@@ -325,19 +328,23 @@ class OwnOrigin:
         if self.head is None or self.head.epoch != self.epoch:
             self.begun = self.elements.version
         head = self._sign(wall_ns, observed)
-        self._pending, self._observed_at, self._growth = {}, None, (0, 0)
+        self._pending = {}
+        self._observed_at = None
+        self._growth = (0, 0)
         self._moved = False
         self._floor_stamp = 0
         self.sealing = True
         self.head = head
-        last, ceiling = self._clock.last, self._clock.ceiling
+        last = self._clock.last
+        ceiling = self._clock.ceiling
         return OwnBatch(self.epoch, ceiling, last, head, entries, floor, changes)
 
     def _changes(self, before: Mapping[bytes, Entry | None]) -> tuple[Change, ...]:
         changes = []
         for element, old in before.items():
             entry = self.elements.entry(element)
-            was, now = _live_value(old), _live_value(entry)
+            was = _live_value(old)
+            now = _live_value(entry)
             if was == now:
                 continue  # no net change within this batch
             stamp = self.elements.version.stamp if entry is None else entry[1]
@@ -346,10 +353,12 @@ class OwnOrigin:
 
     def published(self) -> bool:
         """Mark the sealed batch as durable and servable; return whether it starts an epoch."""
-        former, head = self.published_head, self.head
+        former = self.published_head
+        head = self.head
         self.sealing = self._withheld = False
         self._former = []
-        self.published_head, self._published_record = head, self.record
+        self.published_head = head
+        self._published_record = self.record
         return former is None or head is None or former.epoch < head.epoch
 
     def served(self) -> Served | None:
@@ -358,7 +367,8 @@ class OwnOrigin:
         Returns None until a head has been published since startup, and while a batch that collects
         tombstones is being persisted.
         """
-        head, record = self.published_head, self._published_record
+        head = self.published_head
+        record = self._published_record
         if head is None or record is None or self._withheld:
             return None
         return Served(self._since if self.sealing else self.elements.since, head, record)
@@ -390,7 +400,9 @@ class OwnOrigin:
 
     def _sign(self, wall_ns: int, observed_at: int) -> Head:
         self._issued_at = max(self._issued_at + 1, wall_ns)
-        elements, signer, former = self.elements, self.signer, self.head
+        elements = self.elements
+        signer = self.signer
+        former = self.head
         continues = former is not None and former.epoch == elements.version.epoch
         head = Head(
             origin=self.origin,

@@ -98,7 +98,8 @@ class Tally:
         """Return a copy-on-write copy in constant time. Do not modify this tally meanwhile."""
         other = Tally()
         other._counts = Layer(self._counts)
-        other.namespaces, other.objects = self.namespaces, self.objects
+        other.namespaces = self.namespaces
+        other.objects = self.objects
         return other
 
     def settle(self) -> None:

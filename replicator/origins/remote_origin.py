@@ -157,7 +157,9 @@ class RemoteOrigin:
         """
         if len(elements) != head.count or elements.root() != head.root:  # rule C11
             return False
-        self.elements, self.head, self.record = elements, head, record
+        self.elements = elements
+        self.head = head
+        self.record = record
         self.index = ServiceIndex(elements, self._allowed)
         self.commits.add(Commit(head.stamp, 0, None))
         return True
@@ -169,7 +171,8 @@ class RemoteOrigin:
         Raises :class:`~replicator.errors.ProtocolError` if verification fails or the transfer is
         too large. The staged entries are then discarded and the committed state is unchanged.
         """
-        head, known = chunk.head, self.head
+        head = chunk.head
+        known = self.head
         if (
             head is not None
             and known is not None
@@ -247,7 +250,8 @@ class RemoteOrigin:
             self.needs_snapshot = self.needs_snapshot or head.supersedes(known)
             self.contradicted(known, head)
             return ChunkOutcome.EQUIVOCATION
-        self.head, self.record = head, record
+        self.head = head
+        self.record = record
         return ChunkOutcome.RENEWED
 
     def _commit(self, head: Head, verifier: Verifier, offered: Record | None) -> Taken:
@@ -270,8 +274,10 @@ class RemoteOrigin:
             # Another delta would fail in the same way, so request a snapshot.
             self.needs_snapshot = True
             return Taken(ChunkOutcome.AGAIN)
-        self.needs_snapshot, self.mismatches = False, 0
-        self.head, self.record = head, record
+        self.needs_snapshot = False
+        self.mismatches = 0
+        self.head = head
+        self.record = record
         self.replacements += staging.replaces
         entries = self._to_store(staging, before, head.stamp)
         moved = self.index.decisions_moved
@@ -326,7 +332,8 @@ class RemoteOrigin:
 
     def _to_store(self, staging: Staging, before: int, last: int) -> tuple[Entry, ...] | None:
         """Return the entries to persist for a commit from stamp ``before`` to ``last``."""
-        received, self.intake.received = self.intake.received, []
+        received = self.intake.received
+        self.intake.received = []
         if staging.replaces:
             return None if len(self.elements) > SLICE else tuple(self.elements.entries())
         if staging.is_prepared(last):

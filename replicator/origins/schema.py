@@ -229,7 +229,8 @@ def check_entry(cluster: str, element: bytes, op: int, value: bytes) -> None:
         raise ProtocolError(message, code="bad_entry")
 
 
-_LIST, _LIST_END = 0x90, 0xA0
+_LIST = 0x90
+_LIST_END = 0xA0
 
 
 def says_the_same(held: bytes, stated: bytes) -> bool:

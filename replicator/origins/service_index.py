@@ -72,7 +72,8 @@ class Read:
 
 def touched(changes: Iterable[Change]) -> frozenset[ServiceKey]:
     """Return the Services whose visible state may have changed."""
-    keys, prefix = [], b""
+    keys = []
+    prefix = b""
     for change in changes:
         element = change.element
         if not prefix or not element.startswith(prefix):
@@ -87,10 +88,12 @@ def _deduplicated(endpoints: Iterable[tuple[bytes, Endpoint]]) -> list[bytes]:
     A newer release may distinguish endpoints by fields that this release ignores.
     """
     distinct: list[bytes] = []
-    before, others = None, set[PortSet]()
+    before = None
+    others = set[PortSet]()
     for element, endpoint in endpoints:
         if before is None or endpoint.address != before.address:
-            before, others = endpoint, set()
+            before = endpoint
+            others = set()
         elif endpoint.ports == before.ports or endpoint.ports in others:
             continue
         else:
@@ -159,7 +162,8 @@ class ServiceIndex:
             if isinstance(held, Layer):
                 setattr(self, name, held.settled())
         self.tally.settle()
-        noted, self._read = self._read, {}
+        noted = self._read
+        self._read = {}
         for key, last in self._read_before.items():
             if key in noted and noted[key].whole == last.whole:
                 last.stale |= noted[key].stale
@@ -170,15 +174,22 @@ class ServiceIndex:
     def _clear(self) -> None:
         # Clearing the index removes its decisions, which counts as a change.
         self.decisions_moved += bool(self.decisions)
-        self._endpoints, self._exports, self._cluster, self._hidden = {}, {}, None, {}
-        self._rejected, self._revisions = {}, {}
-        self.decisions, self.tally, self._read = {}, Tally(), {}
+        self._endpoints = {}
+        self._exports = {}
+        self._cluster = None
+        self._hidden = {}
+        self._rejected = {}
+        self._revisions = {}
+        self.decisions = {}
+        self.tally = Tally()
+        self._read = {}
 
     def _detach(self) -> None:
         """Detach this shallow copy so that its changes do not affect the parent."""
         for name in _LAYERED:
             setattr(self, name, Layer(getattr(self, name)))
-        self.tally, self._read_before = self.tally.fork(), self._read
+        self.tally = self.tally.fork()
+        self._read_before = self._read
         read = self._read.items()
         self._read = {key: Read(elements=last.elements, whole=last.whole) for key, last in read}
 
@@ -191,7 +202,8 @@ class ServiceIndex:
             kind, key, address = projection.place_of(element)
             if key != last or after is None:
                 self._insert_endpoints(last, added)
-                last, added = key, {}
+                last = key
+                added = {}
             if key is not None:
                 changed.add(key)
                 if key in self._read:
@@ -258,7 +270,8 @@ class ServiceIndex:
             return
         self.tally.put_endpoints(key.namespace, addresses)
         self._endpoints[key] = put_all(self._endpoints.get(key, ()), addresses)
-        accepted, networks = self._allowed.offers_in(key.namespace), self._allowed.networks
+        accepted = self._allowed.offers_in(key.namespace)
+        networks = self._allowed.networks
         for element, address in addresses.items():
             if not accepted or not projection.may_be_visible(address, networks):
                 self._hidden[element] = None
@@ -284,7 +297,8 @@ class ServiceIndex:
     @property
     def use(self) -> Use:
         """The origin's quota usage."""
-        elements, tally = self._set, self.tally
+        elements = self._set
+        tally = self.tally
         return Use(len(elements), elements.size, tally.objects, tally.namespaces)
 
     def hidden_by(self, element: bytes) -> str | None:
@@ -390,7 +404,8 @@ class ServiceIndex:
             return last.endpoints
         if self._read.pop(key, None) is not last or not self._refresh(last):
             self._read_all(key, last)
-        last.export, last.revision = self.export(key), self._revisions.get(key)
+        last.export = self.export(key)
+        last.revision = self._revisions.get(key)
         if len(last.elements) > LARGE:
             self._read[key] = last
         return last.endpoints
@@ -411,13 +426,15 @@ class ServiceIndex:
             for element in known.keys() - stored.keys():
                 del known[element]
         elements = _deduplicated((element, known[element][1]) for element in elements)
-        last.elements, last.stale = elements, set()
+        last.elements = elements
+        last.stale = set()
         last.endpoints = Endpoints([known[element][1] for element in elements])
         last.whole = len(elements) == len(stored) < MOST_SHOWN
 
     def _refresh(self, last: Read) -> bool:
         """Refresh the stale elements. Return False if a full read is required."""
-        stale, last.stale = sorted(last.stale), set()
+        stale = sorted(last.stale)
+        last.stale = set()
         edits: list[Edit] = []
         for element, stored in zip(stale, self._set.stored(stale), strict=True):
             place = bisect_left(last.elements, element)

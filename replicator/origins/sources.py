@@ -89,7 +89,8 @@ class Supply:
         self.patience = STALL_SECONDS
         self._behind_at = None
         if number == self.shunned or now >= self.shunned_until:
-            self.failures, self.shunned = 0, None
+            self.failures = 0
+            self.shunned = None
 
     def failed(self, number: int, now: float) -> None:
         """Record a failed transfer. The first retry is immediate; later ones back off."""
@@ -129,7 +130,8 @@ class Supply:
         self._behind_at = None
 
     def _back_off(self, number: int, now: float, seconds: float) -> None:
-        self.shunned, self.shunned_until = number, now + min(seconds, _LONGEST_SECONDS)
+        self.shunned = number
+        self.shunned_until = now + min(seconds, _LONGEST_SECONDS)
 
 
 def best(candidates: Sequence[Candidate], avoid: int | None) -> int | None:

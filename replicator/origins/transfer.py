@@ -60,11 +60,14 @@ class Cursor:
         elif not self._delta_may_lead_to(head):
             self._start_snapshot(head)
         elif self.epoch != head.epoch:
-            self.position, self.epoch = self.base.stamp, head.epoch
+            self.position = self.base.stamp
+            self.epoch = head.epoch
 
     def _start_snapshot(self, head: Head) -> None:
         self.snapshot = True
-        self.position, self.epoch, self.first = 0, head.epoch, head.stamp
+        self.position = 0
+        self.epoch = head.epoch
+        self.first = head.stamp
 
     def _delta_may_lead_to(self, head: Head) -> bool:
         if self.base == ZERO or head.floor > self.base.stamp:  # rule C7 sender
@@ -80,7 +83,8 @@ class Cursor:
         """Record a sent chunk that ends at ``to``. A ``head`` completes the transfer."""
         self.position = to
         if head is not None:
-            self.base, self.epoch = head.version, head.epoch
+            self.base = head.version
+            self.epoch = head.epoch
             self.snapshot = False
             self.last_sent = head
 

@@ -63,7 +63,8 @@ def _find_backlogs(table: Table, eligibility: Eligibility, now: float) -> None:
     One surviving pod ends the outage of a place. At the rate limit, the verdicts on hundreds of
     dead services then take longer than its recovery delay.
     """
-    before, table.backlogged = table.backlogged, {}
+    before = table.backlogged
+    table.backlogged = {}
     for place, answered_at in table.unchecked.items():
         if place.level not in {CLUSTER, ZONE} or now - answered_at >= _BACKLOG_SECONDS:
             continue

@@ -18,9 +18,11 @@ MOST_FAILURES = 120
 """Enough where nine probes in ten time out. One pod gets this many in a minute."""
 _ANSWER_WEIGHT = 1 / 3
 """Three answers offset one timeout, so the excess grows only above 25% of timeouts."""
-_EVIDENT_EXCESS, _MOST_EXCESS = 6.0, 9.0
+_EVIDENT_EXCESS = 6.0
+_MOST_EXCESS = 9.0
 """With 5% loss, under one probe in a million reaches the first. The second lets episodes end."""
-_EVIDENT_BURSTS, _MOST_BURSTS = 3, 5
+_EVIDENT_BURSTS = 3
+_MOST_BURSTS = 5
 """One or two bursts may be brief outages. Five are remembered for 30 s."""
 _SHARED_SECONDS = 30.0
 """One lost packet at another pod excuses a sick one for this long."""
@@ -62,13 +64,15 @@ class Congestion:
         did. ``pod`` is None if the service has only one pod.
         """
         if pod != self._pod:
-            self._pod, self._other_pod_at = pod, self._pod_at
+            self._pod = pod
+            self._other_pod_at = self._pod_at
         self._pod_at = ended
         self._timeouts += count
         self._excess = min(self._excess + count, _MOST_EXCESS)
         self._required = None
         if began > self._burst_ended_at:
-            self._bursts, self._burst_ended_at = min(self._bursts + 1, _MOST_BURSTS), ended
+            self._bursts = min(self._bursts + 1, _MOST_BURSTS)
+            self._burst_ended_at = ended
 
     def accepted(self) -> None:
         """Record a successful probe of one of the service's pods."""
@@ -76,7 +80,8 @@ class Congestion:
         self._excess -= _ANSWER_WEIGHT
         self._required = None
         if self._answers >= _MOST_ANSWERS:
-            self._answers, self._timeouts = self._answers / 2, self._timeouts / 2
+            self._answers = self._answers / 2
+            self._timeouts = self._timeouts / 2
 
     def has_ended(self, now: float) -> bool:
         """Whether a service's overload is over, as probes succeed or none has timed out lately.
@@ -102,7 +107,8 @@ class Congestion:
         surge, the number is therefore higher than with many samples at the same timeout rate.
         """
         if self._required is None:
-            run, chance = 0, 1.0
+            run = 0
+            chance = 1.0
             while chance > CHANCE and run < MOST_FAILURES:
                 timeouts = self._timeouts + run
                 chance *= timeouts / (timeouts + self._answers + _ASSUMED_ANSWERS)

@@ -105,7 +105,8 @@ async def _dial(
     address: str, port: int, seconds: float, *, thoroughly: bool, full: bool, confine: bool
 ) -> tuple[Result, float]:
     loop = asyncio.get_running_loop()
-    started, full = loop.time(), full or thoroughly
+    started = loop.time()
+    full = full or thoroughly
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as sock:
             if sys.platform == "linux":

@@ -17,7 +17,8 @@ class Eligibility:
     """
 
     def __init__(self, cluster: str, source: ProbeTargets, *, services: bool) -> None:
-        self._name, self._source = cluster, source
+        self._name = cluster
+        self._source = source
         self.services = services
         """Without this, only the cluster and its zones get verdicts."""
 

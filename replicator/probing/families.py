@@ -65,7 +65,8 @@ class Family:
         """
         if service.key in self.suspected:
             return True
-        own, others = _ports_in(service, self.name), _ports_in(service, OTHER_FAMILY[self.name])
+        own = _ports_in(service, self.name)
+        others = _ports_in(service, OTHER_FAMILY[self.name])
         if self.has_accepted or not own or any(port.ever_accepted for port in own):
             return False
         return self.is_absent or any(port.ever_accepted for port in others)
@@ -92,7 +93,8 @@ class Family:
             self._unmatched = Series()
 
     def _sets_of(self, service: Service) -> Iterator[set[ServiceKey]]:
-        own, others = _ports_in(service, self.name), _ports_in(service, OTHER_FAMILY[self.name])
+        own = _ports_in(service, self.name)
+        others = _ports_in(service, OTHER_FAMILY[self.name])
         closed = [port for port in own if not port.ever_accepted]
         if not closed:
             return

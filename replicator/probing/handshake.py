@@ -90,9 +90,11 @@ def _confined(sock: socket.socket) -> Iterator[None]:
     The ACK expires at the first router, which is usually the sending pod's own node. No socket
     option keeps the kernel from sending that ACK if this process stalls for over 200 ms.
     """
-    level, option = socket.IPPROTO_IP, socket.IP_TTL
+    level = socket.IPPROTO_IP
+    option = socket.IP_TTL
     if sock.family == socket.AF_INET6:
-        level, option = socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS
+        level = socket.IPPROTO_IPV6
+        option = socket.IPV6_UNICAST_HOPS
     with suppress(OSError):
         sock.setsockopt(level, option, 1)
     try:
@@ -105,7 +107,8 @@ def _confined(sock: socket.socket) -> Iterator[None]:
 async def _writable(sock: socket.socket, seconds: float) -> None:
     if _is_connected(sock):  # A pod on this node answers at once, and may be behind no router.
         return
-    loop, ready = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    ready = asyncio.Event()
     loop.add_writer(sock.fileno(), ready.set)
     timer = loop.call_later(seconds, ready.set)
     try:

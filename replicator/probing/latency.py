@@ -73,4 +73,5 @@ class Latency:
         elif self._outside_since is None:
             self._outside_since = now
         elif now - self._outside_since >= _SETTLE_SECONDS:
-            self.band, self._outside_since = bisect(BAND_EDGES, rtt), None
+            self.band = bisect(BAND_EDGES, rtt)
+            self._outside_since = None

@@ -6,7 +6,8 @@ from math import inf
 
 from replicator.probing.result import Result
 
-_WINDOW_SECONDS, _LASTING_WINDOWS = 10.0, 3
+_WINDOW_SECONDS = 10.0
+_LASTING_WINDOWS = 3
 """A shortage during one burst of probes or connections is no fault."""
 _SHARE = 0.25
 """With fewer errors, the remaining probes still find an outage in about the usual time."""
@@ -29,7 +30,9 @@ class LocalErrors:
         if now - self._window_began >= _WINDOW_SECONDS:
             is_bad = self._errors > _SHARE * self._probes
             self._bad_windows = self._bad_windows + 1 if is_bad else 0
-            self._window_began, self._probes, self._errors = now, 0, 0
+            self._window_began = now
+            self._probes = 0
+            self._errors = 0
         self._probes += 1
         self._errors += result is Result.LOCAL_ERROR
 

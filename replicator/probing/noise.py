@@ -15,7 +15,8 @@ MOST_FAILURES = 40
 """Meets about :data:`CHANCE` at 75% loss. A worse path may as well count as dead."""
 CHANCE = 1e-5
 """The probability with which packet loss alone may give the required run of failures."""
-_WINDOW_SECONDS, _WINDOW_ANSWERS = 5.0, 64
+_WINDOW_SECONDS = 5.0
+_WINDOW_ANSWERS = 64
 """About as long as a verdict takes, so that past loss does not delay one. Empirical."""
 _LEAST_RETRIES = 3
 """One or two pods that answer late are no evidence of a lossy path. Empirical."""

@@ -18,7 +18,8 @@ from replicator.probing.levels import ZONE
 from replicator.probing.result import Result
 from replicator.routing.model import VerdictScope
 
-_SHORTEST_PAUSE, _LONGEST_PAUSE = 1.0, 30.0
+_SHORTEST_PAUSE = 1.0
+_LONGEST_PAUSE = 30.0
 """Within these bounds, the seconds until a zone's next sample equal the age of the silence."""
 _ROUND_TRIPS = 2
 
@@ -42,7 +43,8 @@ class ProxyCheck:
 
     def selects(self, probe: Probe) -> bool:
         """Decide whether a probe must reach the pod itself, and not only a SYN proxy."""
-        target, sample = probe.target, self._sample_of(probe)
+        target = probe.target
+        sample = self._sample_of(probe)
         # A proxy's answer must not end a failure.
         if (
             target.seen.failures
@@ -65,7 +67,8 @@ class ProxyCheck:
         async def dial_thoroughly(address: str, port: int, seconds: float) -> tuple[Result, float]:
             result, rtt = await thorough(dial)(address, port, seconds)
             if result is Result.ACCEPTED:
-                sample, age = self._sample_of(probe), probe.started - self._silent_since
+                sample = self._sample_of(probe)
+                age = probe.started - self._silent_since
                 sample.next_at = probe.started + min(max(age, _SHORTEST_PAUSE), _LONGEST_PAUSE)
                 sample.late_at = inf
             return result, rtt

@@ -51,7 +51,8 @@ class Quarantine:
 
     def failed(self, cluster: str, monitor: PathMonitor, error: Exception) -> PathState:
         """Report an error, and return the state for the monitor that replaces this one."""
-        key, restored = _service_behind(error), monitor.last_state
+        key = _service_behind(error)
+        restored = monitor.last_state
         saved = _last_state(monitor, key)
         if key is not None and key not in self.excluded[cluster]:
             self.excluded[cluster][key] = None
@@ -71,7 +72,8 @@ class Quarantine:
 
     def readmit(self, cluster: str, monitor: PathMonitor, now: float) -> None:
         """Retry one service, unless a new table would delay a verdict or a recovery."""
-        excluded, task = self.excluded[cluster], _task(cluster)
+        excluded = self.excluded[cluster]
+        task = _task(cluster)
         key = next(
             (service for service in excluded if not self._defects.is_waiting(task, service)), None
         )

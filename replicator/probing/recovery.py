@@ -83,7 +83,8 @@ class Status:
     def fail(self, wall_ns: int) -> None:
         """Mark the start of an outage, or a relapse while traffic is still waiting to return."""
         self.phase = Phase.SET_ASIDE if self.avoided else Phase.DOWN
-        self.down_ns, self.delay = wall_ns, RECOVERY_SECONDS
+        self.down_ns = wall_ns
+        self.delay = RECOVERY_SECONDS
 
     def set_aside(self, wall_ns: int) -> None:
         """Have routing avoid this failed cluster, zone, node, service or pod.
@@ -92,7 +93,8 @@ class Status:
         """
         flapping = wall_ns - self.since_ns < FLAP_SECONDS * 1e9
         self.outages = self.outages + 1 if flapping else 1
-        self.phase, self.since_ns = Phase.SET_ASIDE, wall_ns
+        self.phase = Phase.SET_ASIDE
+        self.since_ns = wall_ns
 
     def end_outage(self, wall_ns: int) -> None:
         """End an outage as probes succeed again. Traffic that was moved returns after a delay."""
@@ -104,7 +106,8 @@ class Status:
 
     def waive_delay(self) -> None:
         """Let traffic return as soon as this outage ends, because its pods were only starting."""
-        self.outages, self.delay = 0, 0.0
+        self.outages = 0
+        self.delay = 0.0
 
     def waive_first_delay(self) -> None:
         """Let traffic return as soon as this outage ends, unless it follows another one."""
@@ -114,14 +117,17 @@ class Status:
     def advance_recovery(self, seconds: float, wall_ns: int) -> None:
         """Let traffic return after an outage, if ``seconds`` of successful probes are enough."""
         if seconds >= self.delay:
-            self.phase, self.since_ns = Phase.UP, wall_ns
+            self.phase = Phase.UP
+            self.since_ns = wall_ns
 
     def reset_backoff(self) -> None:
         """Forget earlier outages, so that new pods do not inherit a longer wait for traffic."""
-        self.outages, self.delay = int(self.avoided), RECOVERY_SECONDS
+        self.outages = int(self.avoided)
+        self.delay = RECOVERY_SECONDS
 
     def expire(self, wall_ns: int) -> None:
         """End an outage and let traffic return at once, because the evidence for it is gone."""
         if self.avoided:
-            self.since_ns, self.outages = wall_ns, 0
+            self.since_ns = wall_ns
+            self.outages = 0
         self.phase = Phase.UP

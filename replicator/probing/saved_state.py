@@ -154,7 +154,8 @@ def restore(table: Table, state: PathState, eligibility: Eligibility) -> None:
     cluster = Verdict(state.path.state, state.path.since_ns, state.outages)
     for scope, verdict in {VerdictScope(): cluster, **anchors, **state.verdicts}.items():
         group = table.group(scope)
-        group.ever_accepted, group.status = True, Status.restored(verdict)
+        group.ever_accepted = True
+        group.status = Status.restored(verdict)
         table.activate(group)
         if isinstance(group, Place):
             group.corroborated = group.level is NODE or scope in state.corroborated

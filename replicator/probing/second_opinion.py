@@ -21,17 +21,22 @@ from replicator.probing.series import BREAK_FAILURES
 
 _MEMORY_SECONDS = 15.0
 """How long a win is remembered: longer than the time between probes of a pod in use."""
-_PAIRS_PER_WIN, _MOST_PAIRS = 4, 16
+_PAIRS_PER_WIN = 4
+_MOST_PAIRS = 16
 """One lost packet costs few pairs, but they continue while the leader loses one probe in five."""
 _MOST_LEAD = 4
 """A leader that goes blind loses its lead within this many pairs."""
 _BLAME_RUN = 15
 """With equal loss the standby wins at most one pair in four, so such a run has odds of 1e-9."""
-_BLAME_SCORE, _DEFEAT_COST, _DRAW_COST = 32.0, 4.0, 0.1
+_BLAME_SCORE = 32.0
+_DEFEAT_COST = 4.0
+_DRAW_COST = 0.1
 """The test for partial loss. A win scores 1; with equal loss, this score has odds of 1e-9 too."""
-_FREE_REPEATS, MOST_REPEATS = 8, 64
+_FREE_REPEATS = 8
+MOST_REPEATS = 64
 """Repeats in flight. Beyond the first number, they are only for pods that may get a verdict."""
-_TARGET_REST_SECONDS, _HOST_REST_SECONDS = 2.5, 1.0
+_TARGET_REST_SECONDS = 2.5
+_HOST_REST_SECONDS = 1.0
 """Dead pods must leave room for others, but each pod and node gets two tries before its verdict."""
 _SILENCE_SECONDS = 1.0
 """A standby that declines probes is taken to be gone once it has sent no result for this long."""
@@ -57,16 +62,20 @@ class _Tally:
     draw_tick: float = -inf
 
     def prefer_standby(self, now: float) -> None:
-        self.kept_at, self.leader_won = now, False
+        self.kept_at = now
+        self.leader_won = False
         self.pairs_left = min(self.pairs_left + _PAIRS_PER_WIN, _MOST_PAIRS)
 
     def prefer_leader(self, now: float) -> None:
-        self.kept_at, self.leader_won, self.pairs_left = now, True, 0
+        self.kept_at = now
+        self.leader_won = True
+        self.pairs_left = 0
         self._deduct(_DEFEAT_COST)
 
     def score_win(self, tick: float) -> None:
         if tick > self.win_tick:
-            self.win_tick, self.run = tick, self.run + 1
+            self.win_tick = tick
+            self.run = self.run + 1
             self.score = min(self.score + 1, _BLAME_SCORE)
             self.convincing |= self.run >= _BLAME_RUN or self.score >= _BLAME_SCORE
 
@@ -76,7 +85,8 @@ class _Tally:
         self.draw_tick = max(self.draw_tick, tick)
 
     def _deduct(self, cost: float) -> None:
-        self.run, self.score = 0, max(self.score - cost, 0.0)
+        self.run = 0
+        self.score = max(self.score - cost, 0.0)
         self.convincing &= self.score > 0
 
 
@@ -188,7 +198,8 @@ class SecondOpinion:
         if second is Result.LOCAL_ERROR:
             self._standby_gone = now - self._answered_at > _SILENCE_SECONDS
             return
-        self._standby_gone, self._answered_at = False, now
+        self._standby_gone = False
+        self._answered_at = now
         # If the leader cannot even try, the standby's failures are needed too.
         if own is Result.LOCAL_ERROR:
             self._lead = min(self._lead, 0)

@@ -41,8 +41,11 @@ class Sender:
 
         ``closed`` is called with the leader's own result, if any, once the probe's socket is free.
         """
-        self.monitor, self._clock, self._closed = monitor, clock, closed
-        self.opinion, self.local_errors = SecondOpinion(), LocalErrors()
+        self.monitor = monitor
+        self._clock = clock
+        self._closed = closed
+        self.opinion = SecondOpinion()
+        self.local_errors = LocalErrors()
         self.proxy_check: ProxyCheck | None = None
         """Set while the cluster's agent is silent."""
 

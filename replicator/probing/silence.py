@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import deque
 from math import inf
 
-_DIRECT_SECONDS, _LONGEST_SECONDS = 2.0, 25.0
+_DIRECT_SECONDS = 2.0
+_LONGEST_SECONDS = 25.0
 """The interval of a direct peer's heartbeats, and a bound on relayed ones and on a takeover."""
 _MARGIN_SECONDS = 0.5
 """Allows for a heartbeat's time in transit and in queues. Empirical."""
@@ -19,7 +20,8 @@ class Silence:
     def __init__(self) -> None:
         self._heard: float | None = None
         self._intervals: deque[float] = deque(maxlen=3)
-        self._linked, self._closed_at = False, -inf
+        self._linked = False
+        self._closed_at = -inf
 
     @property
     def heard(self) -> float | None:

@@ -10,7 +10,8 @@ from replicator.probing.groups import Service
 from replicator.probing.table import Table
 from replicator.routing.source import ProbeTargets
 
-_ROUND_SECONDS, _ROUND_SIZE = 1.0, 256
+_ROUND_SECONDS = 1.0
+_ROUND_SIZE = 256
 """Bounds the work of asking routing about services that have not changed. Empirical."""
 
 
@@ -21,21 +22,25 @@ class Usage:
     """
 
     def __init__(self, cluster: str, source: ProbeTargets, table: Table) -> None:
-        self._name, self._source, self._table = cluster, source, table
+        self._name = cluster
+        self._source = source
+        self._table = table
         self._unchecked: Iterator[Service] = iter(())
         self._checked_at = -inf
         self.in_use: dict[Service, None] = {}
 
     def update(self, now: float) -> list[Service]:
         """Refresh which services get traffic. Return the failing ones that clients need now."""
-        table, services = self._table, list(self._table.changed)
+        table = self._table
+        services = list(self._table.changed)
         if now - self._checked_at >= _ROUND_SECONDS:
             self._checked_at = now
             services += self._next_round()
         for service in services:
             in_use = service.size > 0 and self._source.in_use(self._name, service.key)
             if in_use != service.in_use:
-                service.in_use, table.changed[service] = in_use, None
+                service.in_use = in_use
+                table.changed[service] = None
             if in_use:
                 self.in_use[service] = None
             else:

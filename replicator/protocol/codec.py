@@ -169,7 +169,8 @@ def _chunk(start: object, to: object, rows: object) -> tuple[int, int, tuple[Ent
 
 def _transfer(fields: list[Any]) -> m.Transfer:
     head = _head(fields[6])
-    origin, epoch = w.label(fields[0], "an origin"), w.integer(fields[1], "an epoch")
+    origin = w.label(fields[0], "an origin")
+    epoch = w.integer(fields[1], "an epoch")
     start, to, entries = _chunk(fields[3], fields[4], fields[5])
     if head is not None and (head.origin, head.epoch, head.stamp) != (origin, epoch, to):
         raise w.bad("a head that matches the chunk's origin, epoch and stamp")
@@ -200,7 +201,8 @@ def _question(fields: list[Any]) -> m.Question:
 
 
 def _answer(fields: list[Any]) -> m.Answer:
-    number, status = w.integer(fields[0], "a number"), w.integer(fields[1], "a status")
+    number = w.integer(fields[0], "a number")
+    status = w.integer(fields[1], "a status")
     return m.Answer(number, status, w.binary(fields[2], "an answer", ANSWER_LIMIT))
 
 

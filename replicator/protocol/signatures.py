@@ -71,7 +71,8 @@ class Span(NamedTuple):
         return self.start <= wall_ns < self.end
 
 
-ALWAYS, NEVER = Span(0, (1 << 63) - 1), Span(0, 0)
+ALWAYS = Span(0, (1 << 63) - 1)
+NEVER = Span(0, 0)
 
 
 class Signer(Protocol):

@@ -65,8 +65,10 @@ class Agreement:
     def look(self, now: float) -> None:
         """Compare the local heads with every peer's adverts."""
         self._next_check = now + CHECK_SECONDS
-        held, digest = self._held(), self._digest()
-        before, self._compared = self._compared, {}
+        held = self._held()
+        digest = self._digest()
+        before = self._compared
+        self._compared = {}
         for number, session in self._sessions.items():
             compared = self._compared[number] = _Compared()
             if session.peer_digest in {None, digest}:

@@ -217,7 +217,8 @@ class Receiving:
 
 def stored(remote: RemoteOrigin, entries: tuple[Entry, ...] | None, *, replace: bool) -> Store:
     """Build the effect that persists the origin's latest head with ``entries``."""
-    head, record = remote.head, remote.record
+    head = remote.head
+    record = remote.record
     assert head is not None  # noqa: S101 - accepting a head sets both
     assert record is not None  # noqa: S101 - as above
     return Store(
@@ -232,15 +233,18 @@ def stored(remote: RemoteOrigin, entries: tuple[Entry, ...] | None, *, replace: 
 
 def confirm(session: Session, remotes: Mapping[Origin, RemoteOrigin], now: float) -> None:
     """Mark a directly connected origin as fresh on a heartbeat, if its state is up to date."""
-    remote, advert = remotes.get(session.cluster), session.adverts.get(session.cluster)
+    remote = remotes.get(session.cluster)
+    advert = session.adverts.get(session.cluster)
     if remote and advert and remote.known and advert.version <= remote.version:
-        remote.fresh_at, remote.is_relayed = now, False
+        remote.fresh_at = now
+        remote.is_relayed = False
 
 
 def _confirm_by_head(session: Session, remote: RemoteOrigin, now: float, wall_ns: int) -> None:
     """Mark an origin as fresh, because its head has just been accepted."""
     was_silent = remote.fresh_at is None or now - remote.fresh_at >= LAGGING_RELAYED_SECONDS
-    remote.fresh_at, remote.is_relayed = now, session.cluster != remote.origin
+    remote.fresh_at = now
+    remote.is_relayed = session.cluster != remote.origin
     if remote.is_relayed and remote.head is not None:
         remote.relay_delay.note(remote.head.issued_at, wall_ns, after_silence=was_silent)
 

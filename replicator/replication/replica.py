@@ -238,7 +238,8 @@ class Replica:
 
     def _bind(self, session: Session) -> list[Effect]:
         """Pin the peer's UID once its state has been committed. A Hello alone is not enough."""
-        cluster, remote = session.cluster, self.remotes.get(session.cluster)
+        cluster = session.cluster
+        remote = self.remotes.get(session.cluster)
         uid = "" if session.peer is None else session.peer.uid
         if not uid or self.uids.get(cluster) or remote is None or not remote.known:
             return []
@@ -257,7 +258,8 @@ class Replica:
             self.uids[cluster] = uid
             effects.append(Remember(f"uid/{cluster}", uid.encode()))
         for session in self.sessions.values():
-            cluster, hello = session.cluster, session.peer
+            cluster = session.cluster
+            hello = session.peer
             if hello and not session.closing and self.identities.conflicts(cluster, hello.uid):
                 effects += self._reject(session, id_conflict(cluster), now)
         return effects

@@ -94,7 +94,8 @@ class Outflow:
         """Return the origins with data to send, oldest first, and dequeue the rest."""
         due = []
         for origin in list(session.ready):
-            cursor, source = session.cursors.get(origin), serve(origin)
+            cursor = session.cursors.get(origin)
+            source = serve(origin)
             if cursor is None or source is None or not cursor.has_work(source.head):
                 del session.ready[origin]
             else:
@@ -204,7 +205,8 @@ class Announcements:
         remote = self._remotes.get(origin)
         if remote is None or remote.source != session.number:
             return advert
-        least, clusters = advert.version, 1
+        least = advert.version
+        clusters = 1
         for other in self._sessions.values():
             if origin in other.cursors and other is not session:
                 reach = reach_of(other.adverts.get(origin))

@@ -99,7 +99,8 @@ class Session:
 
     def close(self, last: m.Message | None = None) -> None:
         """Stop processing input. If given, ``last`` replaces all queued messages."""
-        self.closing, self.peer = True, None
+        self.closing = True
+        self.peer = None
         if last is not None:
             self._outbox.clear()
             self._outbox.append(encode(last))
@@ -156,8 +157,10 @@ class Session:
 
     def heard_beat(self, beat: m.Beat, now: float, wall_ns: int) -> None:
         """Record a heartbeat's digest, and a clock sample if it echoes a local heartbeat."""
-        self._last_beat, self._last_beat_received = beat, wall_ns
-        self.beat_heard_at, self.keepalive_at = now, None
+        self._last_beat = beat
+        self._last_beat_received = wall_ns
+        self.beat_heard_at = now
+        self.keepalive_at = None
         self.peer_digest = beat.digest
         if beat.echo_sent:
             sample = exchange(beat.echo_sent, beat.echo_received, beat.sent_at, wall_ns)

@@ -103,7 +103,8 @@ class Tombstones:
 
     def _waited_for(self) -> list[Acknowledged]:
         """Return the acknowledgements that limit garbage collection."""
-        mine, sessions = self._own.origin, self._sessions.values()
+        mine = self._own.origin
+        sessions = self._sessions.values()
         linked = {
             session.cluster
             for session in sessions

@@ -18,7 +18,8 @@ from replicator.replication.session import Session
 
 MESH_CLUSTERS = 100
 """Largest clusterset, including the local cluster, that uses a full mesh."""
-NEAR, FAR = 8, 2
+NEAR = 8
+FAR = 2
 _HYSTERESIS = 0.8
 """Hysteresis: a peer replaces a neighbour only below this fraction of its round-trip time."""
 

@@ -46,4 +46,5 @@ class Acquaintance:
         self._first_at = {name: self._first_at.get(name, at) for name, at in times.items()}
         self.add(name for name in times if times[name] - self._first_at[name] >= _RELAYED_SECONDS)
         gone = {name for name in self.heard if name not in heard_at and dropped(name)}
-        self._heard, self._presumed = self._heard - gone, self._presumed - gone
+        self._heard = self._heard - gone
+        self._presumed = self._presumed - gone

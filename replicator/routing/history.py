@@ -40,7 +40,8 @@ class Timeline:
         """Append a change, and drop the oldest one if there are too many."""
         self.changes.append(change)
         if len(self.changes) > MOST_CHANGES:
-            self.since_ns, self.truncated = self.changes.pop(0).at_ns, True
+            self.since_ns = self.changes.pop(0).at_ns
+            self.truncated = True
 
 
 @dataclass(slots=True)

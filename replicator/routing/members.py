@@ -48,7 +48,8 @@ def member_names(endpoints: Iterable[Endpoint]) -> set[str]:
     pods: dict[tuple[str, str, bool], str] = {}
     shared = set()
     for endpoint in filter(has_name, filter(_HOSTNAME, endpoints)):
-        name, pod = str(endpoint.hostname), endpoint.pod or endpoint.address
+        name = str(endpoint.hostname)
+        pod = endpoint.pod or endpoint.address
         if pods.setdefault((name, endpoint.family, endpoint.terminating), pod) != pod:
             shared.add(name)
     return {name for name, _, _ in pods} - shared

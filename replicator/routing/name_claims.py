@@ -65,8 +65,11 @@ class NameClaims:
 
         ``listings`` leaves out the clusters that are forgotten or forbidden.
         """
-        self._listings, self._now, self.review_at = listings, now, inf
-        self._earlier_waits, self._waits = self._waits, {}
+        self._listings = listings
+        self._now = now
+        self.review_at = inf
+        self._earlier_waits = self._waits
+        self._waits = {}
         has_new_names = {
             cluster
             for cluster in self.settled.keys() & listings.keys()
@@ -108,7 +111,8 @@ class NameClaims:
 
         ``choose`` picks one of several clusters that have the same right to the name.
         """
-        listings, claims = self._listings, self.clashes.pop(name, [])
+        listings = self._listings
+        claims = self.clashes.pop(name, [])
         eligible = [cluster for cluster in publishers if not listings[cluster].yields(name)]
         # A name may move to a local pod, or to a cluster that never shared it.
         moves = any(listings[cluster].pinned for cluster in eligible) or set(claims).isdisjoint(
@@ -161,7 +165,8 @@ class NameClaims:
         The first heartbeat after a silence may precede the changes made during it. The cluster must
         therefore go on listing the pod for as long again, up to :data:`RESTART_SECONDS`.
         """
-        key, heard_at = (cluster, "twin", name, other), self._listings[cluster].heard_at
+        key = (cluster, "twin", name, other)
+        heard_at = self._listings[cluster].heard_at
         wait = self._earlier_waits.get(key, _Wait(self._now, silent_since=heard_at))
         if wait.silent_since is not None and heard_at >= wait.until:
             wait = _Wait(heard_at + min(heard_at - wait.silent_since, RESTART_SECONDS))

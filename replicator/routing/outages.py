@@ -48,7 +48,8 @@ class Outages:
 
         A survivor in a dead zone is still ready here only if its cluster has nothing better.
         """
-        inputs, survivors = self.inputs, condition.survivors
+        inputs = self.inputs
+        survivors = condition.survivors
         alive = (
             endpoint
             for endpoint in inputs.endpoints[name]

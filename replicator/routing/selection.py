@@ -113,7 +113,8 @@ def spread(key: ServiceKey, cluster: str) -> bytes:
 
 def tiers_of(inputs: Inputs) -> list[list[str]]:
     """Return a service's clusters in failover order, as sets that get traffic together."""
-    failover, local = inputs.policy.failover, [inputs.local]
+    failover = inputs.policy.failover
+    local = [inputs.local]
     remote = [name for name in inputs.endpoints if name != inputs.local and failover.permits(name)]
     if inputs.policy.affinity is Affinity.NONE:
         return [local + remote]

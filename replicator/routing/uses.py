@@ -34,7 +34,8 @@ def served_uses(
 def named_uses(missing: Collection[Use], uses: Collection[Use]) -> str:
     """Describe the IP families and ports that lack endpoints, as in "IPv6, port http"."""
     served = set(uses).difference(missing)
-    families, ports = {family for family, _ in served}, {port for _, port in served}
+    families = {family for family, _ in served}
+    ports = {port for _, port in served}
     names = set()
     for family, port in missing:
         if port is None or family not in families:

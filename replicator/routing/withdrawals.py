@@ -95,7 +95,8 @@ class Withdrawals:
         ``stated`` has the endpoints that each cluster now reports, and ``written`` the objects that
         the agent has already written. Removals by the ``exempt`` clusters are never postponed.
         """
-        withheld, held = [], self._held.pop(key, {})
+        withheld = []
+        held = self._held.pop(key, {})
         for cluster, addresses in self._written(written).items():
             pair = key, cluster
             gone = addresses - {endpoint.address for endpoint in stated.get(cluster, ())}

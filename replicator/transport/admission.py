@@ -71,7 +71,8 @@ def judge(
 
     ``own`` is the local identity and ``local_clusterset`` is the local clusterset name.
     """
-    clusterset, cluster = headers.get(CLUSTERSET_HEADER), headers.get(CLUSTER_HEADER)
+    clusterset = headers.get(CLUSTERSET_HEADER)
+    cluster = headers.get(CLUSTER_HEADER)
     if clusterset is None or cluster is None:
         return malformed(f"the headers {CLUSTERSET_HEADER} and {CLUSTER_HEADER} are required")
     if clusterset != local_clusterset:
@@ -124,7 +125,8 @@ def error_from(status: int, headers: Mapping[str, str], body: bytes, peer: str) 
         error: Any = json.loads(body)["error"]
         code, message, cure = (str(error[name]) for name in ("code", "message", "cure"))
     except (ValueError, KeyError, TypeError, RecursionError):
-        code, message = "refused", f"HTTP status {status}"
+        code = "refused"
+        message = f"HTTP status {status}"
         cure = "check the peer's URL; the server there does not respond like an agent"
     message = f"{peer} refused the connection: {message[:_TEXT_LIMIT]}"
     wait = headers.get("Retry-After", "")

@@ -261,7 +261,8 @@ def save_pair(issued: Issued, authority: Authority, folder: Path) -> None:
     """
     make_folder(folder)
     files = _files(issued, folder / "tls")
-    bundle, trusted = folder / "ca.crt", certificates_pem([authority.certificate])
+    bundle = folder / "ca.crt"
+    trusted = certificates_pem([authority.certificate])
     if not bundle.exists() or trusted not in read_file(bundle):
         files[bundle] = trusted
     write_new(files)

@@ -127,7 +127,8 @@ def check(path: Path, now: datetime, *, key: Path | None, bundle: Path | None) -
     if is_authority(chain[0]):
         return _bundle_report(path, chain, now)
     findings: list[Problem] = []
-    held, roots = None, None
+    held = None
+    roots = None
     try:
         held = None if key is None else load_key(key)
         roots = None if bundle is None else load_certificates(bundle)
@@ -137,7 +138,8 @@ def check(path: Path, now: datetime, *, key: Path | None, bundle: Path | None) -
     speaker = None
     if not any(finding.code == "no_cluster_identity" for finding in findings):
         speaker = speaker_of(chain[0])
-    ends, named = chain[0].not_valid_after_utc, (_subject(chain[0]), speaker)
+    ends = chain[0].not_valid_after_utc
+    named = (_subject(chain[0]), speaker)
     return CertificateReport(
         str(path), "certificate", *named, ends, tuple(findings), fingerprint(chain[0])
     )
@@ -162,7 +164,8 @@ def _bundle_report(
         for certificate in non_cas or [last]
         for finding in check_authority(certificate, now)
     ]
-    subject, key = _subject(certificates[0]), fingerprint(certificates[0])
+    subject = _subject(certificates[0])
+    key = fingerprint(certificates[0])
     return CertificateReport(
         str(path), "bundle", subject, None, _end_of(last), tuple(findings), key
     )
@@ -229,7 +232,8 @@ def _incomplete(certificates: Iterable[x509.Certificate]) -> list[Problem]:
     """Report every missing extension; a strict verifier would report only the first."""
     problems: dict[str, Problem] = {}
     for certificate in certificates:
-        authority, issued = is_authority(certificate), certificate.issuer != certificate.subject
+        authority = is_authority(certificate)
+        issued = certificate.issuer != certificate.subject
         held = {type(extension.value) for extension in certificate.extensions}
         for kind, name in _NEEDED.items():
             if kind not in held and (issued if kind is x509.AuthorityKeyIdentifier else authority):

@@ -95,7 +95,8 @@ def prove(server: ssl.SSLContext, client: ssl.SSLContext) -> None:
 
     Raises :class:`PkiError` with OpenSSL's reason if the handshake fails.
     """
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    to_server = ssl.MemoryBIO()
+    to_client = ssl.MemoryBIO()
     sides = [
         client.wrap_bio(to_client, to_server),
         server.wrap_bio(to_server, to_client, server_side=True),

@@ -46,7 +46,8 @@ def _code(certificate: x509.Certificate, now: datetime) -> Code:
 
 
 def _of_authority(authority: x509.Certificate, now: datetime) -> Problem:
-    name, end = authority.subject.rfc4514_string(), authority.not_valid_after_utc
+    name = authority.subject.rfc4514_string()
+    end = authority.not_valid_after_utc
     is_root = authority.issuer == authority.subject
     label = f"the CA {name}" if is_root else f"the intermediate CA {name}"
     if end <= now:

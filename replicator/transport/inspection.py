@@ -32,7 +32,9 @@ _DATE = re.compile(rb"\r\nDate: ([ -~]{25} GMT)\r\n")
 
 async def inspect(url: str, own: Credentials, rejected: Rejection | None) -> Inspection:
     """Return as much as the server at ``url`` shows within a few seconds."""
-    inspection, writer, context = Inspection(rejected), None, inspecting_context(own)
+    inspection = Inspection(rejected)
+    writer = None
+    context = inspecting_context(own)
     try:
         async with asyncio.timeout(_SECONDS):
             if (connection := await connect(url, LINK_SEGMENT, _SECONDS / 2)) is None:

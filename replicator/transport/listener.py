@@ -88,13 +88,15 @@ async def supervise(on_link: OnLink, link: Link) -> None:
     A failure affects only its own link, inbound or outbound. This includes panics in native code,
     which do not derive from ``Exception``.
     """
-    code, reason = NORMAL, ""
+    code = NORMAL
+    reason = ""
     try:
         await on_link(link)
     except LinkClosed:
         pass
     except asyncio.CancelledError:
-        code, reason = GOING_AWAY, "shutting down"
+        code = GOING_AWAY
+        reason = "shutting down"
         raise
     except (KeyboardInterrupt, SystemExit):
         raise
@@ -275,9 +277,11 @@ class TlsListener:
             return padding_response(request, self._tls.now())
         path = request.raw_path.partition("?")[0]
         if path == SESSION_PATH:
-            admit, limiter = self._admit, self._link_limiter
+            admit = self._admit
+            limiter = self._link_limiter
         elif path == STANDBY_PATH and self.on_standby is not None and not self.draining:
-            admit, limiter = partial(admit_standby, self._tls.identity), self._standby_limiter
+            admit = partial(admit_standby, self._tls.identity)
+            limiter = self._standby_limiter
         else:
             return self._response(404, b"", {"Connection": "close"})
         transport = request.transport

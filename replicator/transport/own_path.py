@@ -57,7 +57,8 @@ def _signed_path(
     chain: Sequence[x509.Certificate], roots: Sequence[x509.Certificate]
 ) -> list[x509.Certificate]:
     """Follow the signatures from the leaf to a root. The path is empty if they lead to none."""
-    path, candidates = [chain[0]], [*latest_first(roots), *chain[1:]]
+    path = [chain[0]]
+    candidates = [*latest_first(roots), *chain[1:]]
     while issuer := next(
         (candidate for candidate in candidates if _has_issued(candidate, path[-1])), None
     ):

@@ -29,7 +29,8 @@ from replicator.protocol.signatures import PrivateKey, is_supported
 
 _BLOCK = re.compile(rb"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
 _SIZE_LIMIT = 1 << 20
-_MODE_KEY, _MODE_PUBLIC = 0o600, 0o644
+_MODE_KEY = 0o600
+_MODE_PUBLIC = 0o644
 
 
 def read_file(path: Path) -> bytes:

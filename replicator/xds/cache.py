@@ -37,7 +37,8 @@ class ResourceCache:
     """The resources that streams subscribe to. An entry lives as long as it has a watcher."""
 
     def __init__(self, routes: RouteSource, defects: Defects | None = None) -> None:
-        self._routes, self._defects = routes, defects or Defects(SystemClock())
+        self._routes = routes
+        self._defects = defects or Defects(SystemClock())
         self.current = asyncio.Event()
         self._patient_until = asyncio.get_running_loop().time() + PATIENCE_SECONDS
         self.watches = 0
@@ -156,7 +157,8 @@ class _ClusterIndex:
     """The Clusters of all services, updated incrementally."""
 
     def __init__(self, routes: RouteSource, guard: Callable[[ServiceKey], Guard]) -> None:
-        self._routes, self._guard = routes, guard
+        self._routes = routes
+        self._guard = guard
         self.outdated = set(routes.services())
         self.problems: dict[ServiceKey, Problem] = {}
         self._services: dict[ServiceKey, dict[str, bytes]] = {}

@@ -47,7 +47,8 @@ class XdsServer:
     """Accepts ADS streams. The constructor validates the TLS files."""
 
     def __init__(self, settings: Xds) -> None:
-        self._settings, tls = settings, settings.tls
+        self._settings = settings
+        tls = settings.tls
         self._tls = None
         if tls.certificate is not None and tls.key is not None:
             self._tls = ServerTls(tls.certificate, tls.key, tls.client_ca)

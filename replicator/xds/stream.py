@@ -45,7 +45,9 @@ class Stream:
     def __init__(
         self, context: grpc.aio.ServicerContext, cache: ResourceCache, max_resources: int
     ) -> None:
-        self._context, self._cache, self._max_resources = context, cache, max_resources
+        self._context = context
+        self._cache = cache
+        self._max_resources = max_resources
         self.client = str(context.peer())
         self._wake = asyncio.Event()
         self._subscriptions = {url: Subscription(url, cache, self._wake.set) for url in TYPES}
@@ -65,7 +67,8 @@ class Stream:
         current = asyncio.create_task(self._cache.current.wait())
         for gate in (usable, current):
             gate.add_done_callback(lambda _: self._wake.set())
-        reading, waiting_since = self._read(), asyncio.get_running_loop().time()
+        reading = self._read()
+        waiting_since = asyncio.get_running_loop().time()
         heard = False
         try:
             while True:
@@ -77,7 +80,8 @@ class Stream:
                     if reading.result() is grpc.aio.EOF:
                         return
                     await self._receive(reading.result())
-                    reading, heard = self._read(), True
+                    reading = self._read()
+                    heard = True
                 self._may_send |= self._cache.current.is_set() or (usable.done() and self._is_new())
                 if self._may_send:
                     await self._send()

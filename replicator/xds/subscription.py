@@ -27,7 +27,9 @@ class Subscription:
     """Tracks what a client requested, received and rejected."""
 
     def __init__(self, type_url: str, cache: ResourceCache, wake: Callable[[], None]) -> None:
-        self._type_url, self._cache, self._wake = type_url, cache, wake
+        self._type_url = type_url
+        self._cache = cache
+        self._wake = wake
         self.names: set[str] = set()
         self.nonce = 0
         self.sent_at = inf
@@ -124,7 +126,8 @@ class Subscription:
 
     async def _changes(self) -> dict[str, bytes] | None:
         """An EDS response may be partial: the client keeps the resources that it omits."""
-        batch, size = dict[str, bytes](), 0
+        batch = dict[str, bytes]()
+        size = 0
         async for name in _paced(list(self._outdated)):
             if batch and name in self._suspects:
                 break
@@ -155,7 +158,9 @@ class Subscription:
         return False
 
     def _send_postponed(self) -> None:
-        names, self._postponed, self._timer = self._postponed, set(), None
+        names = self._postponed
+        self._postponed = set()
+        self._timer = None
         self.resend(names)
 
     def _next_step(self, name: str, body: bytes) -> bytes:
@@ -170,16 +175,20 @@ class Subscription:
 
     async def _everything(self) -> dict[str, bytes] | None:
         """An LDS or CDS response must be complete: the client deletes what it omits."""
-        outdated, self._outdated = self._outdated, {}
-        changed, self._must_answer = self._must_answer, False
+        outdated = self._outdated
+        self._outdated = {}
+        changed = self._must_answer
+        self._must_answer = False
         async for name in _paced(outdated):
             body = self._cache.get(self._type_url, name)
             if body is not None and body != self._sent.get(name):
-                self._sent[name], changed = body, True
+                self._sent[name] = body
+                changed = True
         if WILDCARD not in self.names:
             self._wildcard = {}
         elif self._type_url == CDS:
-            before, self._wildcard = self._wildcard, await self._cache.all_clusters()
+            before = self._wildcard
+            self._wildcard = await self._cache.all_clusters()
             changed |= before is not self._wildcard
         return {**self._wildcard, **self._sent} if changed else None
 

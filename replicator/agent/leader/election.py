@@ -252,9 +252,11 @@ class Leadership:
                 else:
                     await self._write(step)
         except TimeoutError:
-            verb, cure = ("write", _SLOW_CURE)
+            verb = "write"
+            cure = _SLOW_CURE
             if isinstance(step, ReadLease):
-                verb, cure = "read", _UNREADABLE_CURE
+                verb = "read"
+                cure = _UNREADABLE_CURE
             message = f"a Lease {verb} got no response within {step.until - step.began:.0f} s"
             self._failed(step, ClusterUnavailableError(message, cure=cure, code="lease_slow"))
         except ClusterError as error:
@@ -282,6 +284,7 @@ class Leadership:
         self.elector.failed(step, self._clock.monotonic())
         if step.began < self._succeeded.get(type(step), step.began):
             return
-        previous, self._errors[type(step)] = self._errors.get(type(step)), error
+        previous = self._errors.get(type(step))
+        self._errors[type(step)] = error
         if previous is None or previous.code != error.code:
             _log.warning("lease_failing", code=error.code, why=str(error))

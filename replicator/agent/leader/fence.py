@@ -55,7 +55,8 @@ class FencedStore:
     """The checkpoint's store, with the same rule for writes."""
 
     def __init__(self, store: Store, leadership: Leadership) -> None:
-        self._store, self._leadership = store, leadership
+        self._store = store
+        self._leadership = leadership
         self.name = store.name
 
     async def read(self) -> Mapping[str, bytes]:

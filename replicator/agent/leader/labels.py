@@ -11,8 +11,10 @@ from clusters.clock import Clock
 from clusters.errors import ClusterError
 from replicator.agent.leader.election import Leadership
 
-LEADER, STANDBY = "leader", "standby"
-_FIRST_SECONDS, _MAX_SECONDS = 2.0, 60.0
+LEADER = "leader"
+STANDBY = "standby"
+_FIRST_SECONDS = 2.0
+_MAX_SECONDS = 60.0
 _log = structlog.get_logger()
 
 LabelPod = Callable[[str, str | None], Awaitable[None]]
@@ -23,13 +25,16 @@ class Roles:
     """Labels this agent's pod and, on the leader, unlabels its predecessor's."""
 
     def __init__(self, leadership: Leadership, label: LabelPod, clock: Clock) -> None:
-        self._leadership, self._label, self._clock = leadership, label, clock
+        self._leadership = leadership
+        self._label = label
+        self._clock = clock
         self._failing: set[str] = set()
 
     async def show(self, role: str) -> None:
         """Keep the labels for ``role`` until cancelled."""
         elector = self._leadership.elector
-        pod, former = elector.contact.pod, elector.predecessor.pod
+        pod = elector.contact.pod
+        former = elector.predecessor.pod
         async with asyncio.TaskGroup() as group:
             if pod:
                 group.create_task(self._keep(pod, role))
@@ -39,7 +44,8 @@ class Roles:
 
     async def _keep(self, pod: str, role: str) -> None:
         """Set the label repeatedly, because a new leader's removal can arrive at any time."""
-        leadership, delay = self._leadership, _FIRST_SECONDS
+        leadership = self._leadership
+        delay = _FIRST_SECONDS
         while True:
             holder = leadership.holder
             await self._set(pod, role)

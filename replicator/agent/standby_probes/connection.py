@@ -17,7 +17,8 @@ from replicator.transport.base import STANDBY_PATH, PeerRefusedError
 from replicator.transport.dialer import TlsDialer
 
 _DIAL_SECONDS = 3.0
-_FIRST_RETRY_SECONDS, _LONGEST_RETRY_SECONDS = 0.25, 5.0
+_FIRST_RETRY_SECONDS = 0.25
+_LONGEST_RETRY_SECONDS = 5.0
 _WARN_SECONDS = 120.0
 """Longer than a takeover, and than kubelets need to give both pods a renewed certificate."""
 _CURE = "let the agent pods reach each other on the peer port, with the same certificate"
@@ -51,14 +52,16 @@ class LeaderConnection:
         return self.leadership.holder != holder
 
     async def _stay_connected(self, url: str) -> None:
-        clock, delay = self.clock, _FIRST_RETRY_SECONDS
+        clock = self.clock
+        delay = _FIRST_RETRY_SECONDS
         warn_at = clock.monotonic() + _WARN_SECONDS
         while True:
             try:
                 fault, connected_seconds = await self._connect(url)
             except Exception:  # noqa: BLE001 - a defect here must not cost the cluster its standby
                 _log.exception("link_handler_failed", peer=self.cluster)
-                fault, connected_seconds = "", 0.0
+                fault = ""
+                connected_seconds = 0.0
             lasted = connected_seconds > _LONGEST_RETRY_SECONDS
             if lasted or not fault:
                 warn_at = clock.monotonic() + _WARN_SECONDS

@@ -72,7 +72,8 @@ class StandbyDial(RemoteDial):
         self, clock: Clock, tls: LiveTls, node: str, cluster_of: Callable[[str, int], str | None]
     ) -> None:
         """``node`` is the leader's. ``cluster_of`` finds the owner of a probed address and port."""
-        self._clock, self._tls = clock, tls
+        self._clock = clock
+        self._tls = tls
         self.node = node
         self._accompanied_at = clock.monotonic()
         self._cluster_of = cluster_of
@@ -134,10 +135,12 @@ class StandbyDial(RemoteDial):
         try:
             code, reason = NORMAL, await self._receive(standby)
         except TimeoutError:
-            code, reason = NORMAL, "silent"
+            code = NORMAL
+            reason = "silent"
         except ProtocolError as error:
             self._warn("standby_message_rejected", str(error))
-            code, reason = POLICY_VIOLATION, error.message
+            code = POLICY_VIOLATION
+            reason = error.message
         finally:
             self._standbys.remove(standby)
             standby.give_up()

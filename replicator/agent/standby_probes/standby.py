@@ -41,12 +41,15 @@ class ProbeResponder:
     def __init__(
         self, clock: Clock, dial: Dial, scope: Callable[[], Scope], allowed: AllowLists, node: str
     ) -> None:
-        self._clock, self._dial = clock, dial
+        self._clock = clock
+        self._dial = dial
         self._allowed = allowed
         self._heartbeat = Heartbeat(node=node[:253]).encode()
         self._load_scope = scope
-        self._scope, self._loaded_at = Scope(), -inf
-        self._credit, self._credited_at = 0.0, -inf
+        self._scope = Scope()
+        self._loaded_at = -inf
+        self._credit = 0.0
+        self._credited_at = -inf
         self._probes: set[asyncio.Task[None]] = set()
         self._ran_at = self._resumed_at = -inf
 
@@ -54,7 +57,8 @@ class ProbeResponder:
     def scope(self) -> Scope:
         """The current ``probes`` settings."""
         if (now := self._clock.monotonic()) - self._loaded_at >= _RELOAD_SECONDS:
-            self._scope, self._loaded_at = self._load_scope(), now
+            self._scope = self._load_scope()
+            self._loaded_at = now
         return self._scope
 
     async def serve(self, link: Link) -> str:
@@ -100,7 +104,8 @@ class ProbeResponder:
             await asyncio.sleep(0)  # Buffered frames must not keep the election waiting.
 
     def _why_forbidden(self, request: Request) -> str:
-        cluster, address = request.cluster, request.address
+        cluster = request.cluster
+        address = request.address
         if why := self.scope.why_not(cluster):
             return f"the standby does not probe {cluster}: {why}"
         if not may_be_visible(address, self._allowed.of(cluster).networks):
@@ -116,9 +121,11 @@ class ProbeResponder:
         """
         if len(self._probes) >= 2 * MOST_SOCKETS:
             return f"{len(self._probes)} probes are in flight, which is the limit"
-        now, rate = self._clock.monotonic(), 2 * self.scope.max_rate
+        now = self._clock.monotonic()
+        rate = 2 * self.scope.max_rate
         earned = (now - self._credited_at) * rate
-        self._credit, self._credited_at = min(self._credit + earned, rate * _BURST_SECONDS), now
+        self._credit = min(self._credit + earned, rate * _BURST_SECONDS)
+        self._credited_at = now
         if self._credit < 1:
             return f"requests exceed {rate:g} a second, twice the standby's probes.max_rate"
         self._credit -= 1

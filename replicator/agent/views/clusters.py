@@ -140,7 +140,8 @@ class ClusterViews:
         row = self._row(self.own.origin, self.own.elements, self.own.index, self.own.head)
         if (seconds := self.blocked_seconds()) is not None:
             state = Freshness.STALE if seconds >= self.config.stale.after else Freshness.LAGGING
-            row["state"], row["staleness_seconds"] = state.value, round(seconds, 3)
+            row["state"] = state.value
+            row["staleness_seconds"] = round(seconds, 3)
         return row
 
     def _remote(self, remote: RemoteOrigin, since: int) -> ClusterRow:
@@ -176,7 +177,8 @@ class ClusterViews:
 
         Endpoints are counted only for the returned page.
         """
-        origins, words = self._origins(), search.lower().split()
+        origins = self._origins()
+        words = search.lower().split()
         known = set[ServiceKey]().union(*(origin.index.all_services() for origin in origins))
         matching = [key for key in known if not words or all(word in str(key) for word in words)]
         matching.sort(key=attrgetter("namespace", "name"))
@@ -238,7 +240,8 @@ class ClusterViews:
         origin = self.own if cluster == self.own.origin else self.remotes.get(cluster)
         visible = () if origin is None else origin.index.visible(route.key)
         stamps = {endpoint.identity: at for at, endpoint in visible}
-        endpoints, default_port = route.clusters[cluster].endpoints, first_port(route)
+        endpoints = route.clusters[cluster].endpoints
+        default_port = first_port(route)
         for endpoint, priority in zip(endpoints, priorities(route, cluster), strict=True):
             item = item_of(route.key, endpoint, Stamp(stamps.get(endpoint.identity, 0), cluster))
             yield item | {"cluster": cluster, "priority": priority, "default_port": default_port}

@@ -69,7 +69,8 @@ def unprobed_on_suspect(
     failing = {scope for scope, verdict in path.verdicts.items() if verdict.unreachable}
     if not failing:
         return None
-    unprobed, failed = list[ServiceKey](), False
+    unprobed = list[ServiceKey]()
+    failed = False
     source = ReportingSource(router)
     for key in source.services_of(cluster):
         whole = VerdictScope(service=key)

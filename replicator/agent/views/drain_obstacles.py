@@ -42,7 +42,8 @@ def _unmanaged(
     imports: ImportPipeline, view: ServiceView, output: Output, cluster: str
 ) -> list[str]:
     """Return the slices of others that send the output's clients to the cluster's endpoints."""
-    key, target = view.key, imports.inventory.target
+    key = view.key
+    target = imports.inventory.target
     if target is None or output is Output.SLICES:
         return []
     if output is Output.IMPORT and view.imported is not None and not view.imported.headless:

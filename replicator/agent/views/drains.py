@@ -107,7 +107,8 @@ class DrainViews:
 
     def _rows(self, what: WhatIf, key: ServiceKey, doubts: ProbeDoubts) -> Iterator[ImpactRow]:
         imports = self.imports
-        router, inventory = imports.router, imports.inventory
+        router = imports.router
+        inventory = imports.inventory
         view = router.read(key)
         outputs = dict.fromkeys(router.outputs(view))
         if inventory.target is None:
@@ -175,7 +176,8 @@ class DrainViews:
             "min_ready": 1,
         }
         if not switch.failing:
-            row["effect"], row["after"] = Effect.STRANDED.value, [what.cluster]
+            row["effect"] = Effect.STRANDED.value
+            row["after"] = [what.cluster]
             local = self.imports.inventory.source.local(key)
             row["ready"] = ready_pods(Endpoints.of(local.endpoints))
             row["cause"] = f"the health Service keeps passing, because {NO_TAKER}"
@@ -222,13 +224,15 @@ class DrainViews:
             row["ready"] = ready_for_clients(inputs, before.clusters.values())
             row["cause"] = cause or _SELECTOR
         if part is not None and part.members:
-            row["members"], row["members_lose_names"] = part.members, not part.endpoints.ready
+            row["members"] = part.members
+            row["members_lose_names"] = not part.endpoints.ready
         doubts.add_to(row, inputs, after)
         return row
 
     def _inputs(self, what: WhatIf, view: ServiceView, output: Output) -> tuple[Inputs, Inputs]:
         """Return the routing inputs before and after the change."""
-        of, cluster = self.imports.router.inputs.of, what.cluster
+        of = self.imports.router.inputs.of
+        cluster = what.cluster
         now, _ = of(view, output)
         traffic = self.imports.inventory.others.rules.traffic(cluster, view.key)
         if what.scenario == OUTAGE:
@@ -263,10 +267,12 @@ class DrainViews:
 
     def progress(self, cluster: str, service: str, order: int) -> DrainProgress:
         """Return how far this agent is with the drain that has this ``order``."""
-        subject, imports = subject_of(decisions.DRAIN, cluster, service or None), self.imports
+        subject = subject_of(decisions.DRAIN, cluster, service or None)
+        imports = self.imports
         drain = self.decisions.table.get((decisions.DRAIN, subject))
         started = imports.started and imports.inventory.listed and imports.inventory.others.current
-        services, shadow = self.decisions.services_of(subject), imports.shadow
+        services = self.decisions.services_of(subject)
+        shadow = imports.shadow
         pending = imports.planner.rerouting & services
         shadowed = 0 if shadow is None else sum(not shadow.writes(key) for key in services)
         failing = {} if imports.writer is None else imports.writer.failing
@@ -278,7 +284,8 @@ class DrainViews:
         error = None if failed is None else f"{failed}: {failing[failed]}"
         received = started and drain is not None and drain.order >= order
         if received and drain is not None and not drain.has_effect:
-            received, error = False, f"{drain.by} has ended the drain"
+            received = False
+            error = f"{drain.by} has ended the drain"
         return {
             "received": received,
             "pending": len(pending),

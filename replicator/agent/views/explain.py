@@ -137,7 +137,9 @@ class Explanations:
         }
 
     def _explain(self, key: ServiceKey, address: str | None) -> Explanation:
-        places, endpoints, notes = self._places(key), [], list(self._notes(key))
+        places = self._places(key)
+        endpoints = []
+        notes = list(self._notes(key))
         if self.local.imports.companions is not None:
             notes += self.local.imports.companions.notes(key)
         routes = ServiceRoutes(self.routing, key)
@@ -155,7 +157,8 @@ class Explanations:
         if not endpoints and not last_known:
             removed = {} if address is None else self.feed.removed()
             notes = [*self._missing(key, address, removed), *notes]
-        reader, warnings = self.facts(), list(routes.warnings())
+        reader = self.facts()
+        warnings = list(routes.warnings())
         warnings += (
             f"{problem}." for problem in manifest_problems(self.config, self.local.source, key)
         )
@@ -228,7 +231,8 @@ class Explanations:
     ) -> dict[str, str]:
         """Say why each address is not written as ready, or would not be in shadow mode."""
         routes = ServiceRoutes(self.routing, key)
-        places, reasons = self._places(key), dict[str, str]()
+        places = self._places(key)
+        reasons = dict[str, str]()
         for origin in self._origins():
             for element in of_service(origin, key, None):
                 address = address_of(element)
@@ -268,7 +272,8 @@ class Explanations:
         committed, delivery = self._delivery(origin, stamp, routes.silence(origin.origin))
         version = Version(origin.elements.version.epoch, stamp)
         regions = self._committed_in(origin.origin, version)
-        head, record = origin.head, origin.record
+        head = origin.head
+        record = origin.record
         return {
             "item": item_of(key, endpoint, Stamp(stamp, origin.origin)),
             "cluster": origin.origin,
@@ -343,7 +348,8 @@ class Explanations:
         """Index the written slices, or in shadow mode the planned ones, by cluster and address."""
         places = _Places()
         for manifest in self.local.imports.inventory.owned(key):
-            origin, metadata = source_cluster_of(manifest), manifest["metadata"]
+            origin = source_cluster_of(manifest)
+            metadata = manifest["metadata"]
             if manifest["kind"] != "EndpointSlice" or origin is None:
                 continue
             name = f"EndpointSlice {metadata['namespace']}/{metadata['name']}"
@@ -397,7 +403,8 @@ class Explanations:
     def _unwritten(
         self, origin_set: _Origin, routes: ServiceRoutes, element: bytes
     ) -> Iterator[str]:
-        origin, key = origin_set.origin, routes.key
+        origin = origin_set.origin
+        key = routes.key
         if self.local.target is None:
             yield "this agent writes nothing (target.mode is none)"
         if origin == self.config.cluster:
@@ -424,7 +431,8 @@ class Explanations:
         yield ", or ".join(reasons)
 
     def _write_blockers(self, origin: str, key: ServiceKey) -> Iterator[str]:
-        writer, planner = self.local.imports.writer, self.local.imports.planner
+        writer = self.local.imports.writer
+        planner = self.local.imports.planner
         if writer is None:
             return
         if key in writer.waiting:
@@ -451,7 +459,8 @@ class Explanations:
     # ---- the whole service ---------------------------------------------------------------------
 
     def _notes(self, key: ServiceKey) -> Iterator[str]:
-        planner, target = self.local.imports.planner, self.local.target
+        planner = self.local.imports.planner
+        target = self.local.target
         if self._is_shadowed(key):
             yield f"this agent does not write {key} (target.mode is shadow)"
         for blocker in self._write_blockers(self.config.cluster, key):
@@ -495,7 +504,8 @@ class Explanations:
                 yield f"{cluster} is forgotten, so none of its endpoints are known here"
 
     def _removal(self, subject: str, event: Committed) -> str:
-        origin, stamp = event.origin, event.change.stamp
+        origin = event.origin
+        stamp = event.change.stamp
         if event.cause == "forgotten":
             return f"{subject} was dropped {self._at(event.at)}, because {origin} was forgotten"
         if event.cause == "resynced":
@@ -517,7 +527,8 @@ def _summarize(endpoints: list[ExplainedEndpoint], *, shadowed: bool) -> Iterato
     for cluster, rows in groupby(endpoints, key=itemgetter("cluster")):
         groups: dict[tuple[str, str, str | None], list[ExplainedEndpoint]] = {}
         for row in rows:
-            item, written = row["item"], row["written"]
+            item = row["item"]
+            written = row["written"]
             state = "ready" if item["ready"] else "not ready"
             state = "terminating" if item["terminating"] else state
             written_as = "ready" if all(place["ready"] for place in written) else "not ready"
@@ -572,7 +583,8 @@ def _commit_status(regions: dict[str, bool | None]) -> Iterator[str]:
 
 
 def _difference(difference: ShadowDifference, absences: Mapping[str, str]) -> Difference:
-    key, way = difference.key, difference.way
+    key = difference.key
+    way = difference.way
     if difference.elsewhere:
         reason = (
             f"{'existing' if difference.side == OURS else 'planned'} slices "

@@ -59,7 +59,8 @@ class ServiceRoutes:
     """The current route of each output of a service."""
 
     def __init__(self, report: RoutingReport, key: ServiceKey) -> None:
-        self._report, self.key = report, key
+        self._report = report
+        self.key = key
         router = report.planner.router
         self.view = router.inventory.read(key)
         self.routes: dict[Output, Route] = {}
@@ -121,7 +122,8 @@ class ServiceRoutes:
 
     def _hinted_by(self, output: Output) -> str:
         """Return the setting that gives topology hints to local pods that should share traffic."""
-        service, route = self.view.global_service(output), self.routes.get(output)
+        service = self.view.global_service(output)
+        route = self.routes.get(output)
         if not (service and route and service.selects) or service.headless:
             return ""
         shares = len(route.active) > 1 or route.policy.min_ready > 1
@@ -199,7 +201,8 @@ class ServiceRoutes:
 
     def _policy(self, output: Output) -> str:
         """Describe the policy in effect, marking values that replace those of the annotations."""
-        policy, reasons = self.routes[output].policy, self._reasons[output]
+        policy = self.routes[output].policy
+        reasons = self._reasons[output]
         marks = dict(_FALLBACKS[reason] for reason in reasons if reason in _FALLBACKS)
         headless = self.view.imported is not None and self.view.imported.headless
         if output is Output.IMPORT and headless and "PolicyHasNoEffect" in reasons:
@@ -212,7 +215,8 @@ class ServiceRoutes:
 
     def _why(self, output: Output, name: str, part: ClusterRoute) -> str:
         """Say why a cluster does or does not get traffic."""
-        whole, inputs = self.routes[output], self._inputs[output]
+        whole = self.routes[output]
+        inputs = self._inputs[output]
         if kept := whole.summary.kept_lossy.get(name):
             return why_kept(name, kept, whole.policy.min_ready)
         added = why_added(name, whole, inputs) if part.reason is Reason.FAILOVER else None

@@ -27,7 +27,8 @@ class FailedOptIns:
     """Reads the local cluster's failed opt-ins."""
 
     def __init__(self, local: LocalCluster) -> None:
-        self._source, self._exporter = local.source, local.exporter
+        self._source = local.source
+        self._exporter = local.exporter
 
     def problems(self) -> Iterator[Problem]:
         """Describe the first services, and name the rest."""

@@ -98,14 +98,17 @@ class Gauges:
     def _services(self) -> Iterator[None]:
         if self.service_states is None:
             return
-        states, gauge, me = self.service_states(), self.metrics.service_state, self.replica.me
+        states = self.service_states()
+        gauge = self.metrics.service_state
+        me = self.replica.me
         yield from states.examine()
         gauge.clear()
         for state, name, number in states.series():
             gauge.labels(me.clusterset, me.cluster, state, name).set(number)
 
     def _routing(self) -> None:
-        metrics, planner = self.metrics, self.local.imports.planner
+        metrics = self.metrics
+        planner = self.local.imports.planner
         writer = self.local.imports.writer
         waiting = writer.waiting if writer else {}
         report = RoutingReport(planner, self.replica.decisions, self.clock, waiting=waiting)
@@ -116,7 +119,8 @@ class Gauges:
         metrics.services_with_warnings.set(len(planner.warnings))
 
     def _origins(self) -> None:
-        metrics, now = self.metrics, self.clock.monotonic()
+        metrics = self.metrics
+        now = self.clock.monotonic()
         # A new leader has no state of a cluster that was silent before, but its checkpoint has.
         silent_since = self.local.imports.planner.inventory.staleness.silent_since
         for row in self.clusters():
@@ -133,7 +137,8 @@ class Gauges:
 
     def _peers(self) -> None:
         metrics = self.metrics
-        before, self._session_bytes = self._session_bytes, {}
+        before = self._session_bytes
+        self._session_bytes = {}
         connected = set()
         for session in self.replica.sessions.values():
             if session.peer is None or session.cluster == self.replica.me.cluster:
@@ -177,7 +182,8 @@ class Gauges:
         metrics.set_total(metrics.digest_mismatch, self.replica.receiving.mismatches)
 
     def _local(self) -> None:
-        metrics, local = self.metrics, self.local
+        metrics = self.metrics
+        local = self.local
         metrics.queue_depth.labels(queue="export").set(len(local.exports))
         metrics.queue_depth.labels(queue="import").set(len(local.imports.queue))
         skipped = local.exporter.skipped_by_reason()
@@ -197,7 +203,8 @@ class Gauges:
         if local.target is not None and local.target is not local.source:
             totals.append(local.target.health().totals)
         metrics.set_cluster_totals(*totals)
-        writer, shadow = local.imports.writer, local.imports.shadow
+        writer = local.imports.writer
+        shadow = local.imports.shadow
         metrics.withdrawals_held.set(len(local.imports.planner.withdrawals.held))
         if writer is not None:
             metrics.imports_waiting.labels(reason="namespace").set(len(writer.waiting))

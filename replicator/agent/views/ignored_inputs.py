@@ -66,7 +66,8 @@ class IgnoredInputs:
             logged = set(current)
 
     def _settings(self) -> Iterator[Problem]:
-        decisions, refused = self.replica.decisions, self.tls.refused
+        decisions = self.replica.decisions
+        refused = self.tls.refused
         seen = {*self.replica.remotes, *decisions.all_forgotten(), *refused.matched}
         seen.update(OPERATOR_PREFIX + decision.by for decision in decisions.table.values())
         tls = replace(self.config.tls, refused=refused.entries)

@@ -62,7 +62,8 @@ class RemoteQueries:
 
     def heard(self, spoken: Spoken) -> None:
         """Serve a query or deliver a response. Unsolicited responses are ignored."""
-        session, message = self._sessions.get(spoken.number), spoken.message
+        session = self._sessions.get(spoken.number)
+        message = spoken.message
         if isinstance(message, Answer):
             waiting = self._waiting.get((spoken.number, message.number))
             if waiting is not None and not waiting.done():

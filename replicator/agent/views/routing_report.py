@@ -116,7 +116,8 @@ class RoutingReport:
         groups = self._groups()
         counts = _count(groups)
         abnormal = [group for group in groups if group.summary.outcome is not RouteOutcome.NORMAL]
-        shown, rest = abnormal[:MAX_GROUPS], abnormal[MAX_GROUPS:]
+        shown = abnormal[:MAX_GROUPS]
+        rest = abnormal[MAX_GROUPS:]
         omitted = {key for group in rest for key in group.keys}.difference(
             *(shown_group.keys for shown_group in shown)
         )
@@ -166,7 +167,8 @@ class RoutingReport:
         since = max((at or observed for at in times.values()), default=observed)
         is_start = bool(times) and all(times.values())
         if summary.failing_since is not None:
-            since, is_start = min(since, self._wall_ns(summary.failing_since)), True
+            since = min(since, self._wall_ns(summary.failing_since))
+            is_start = True
         known = {cluster: moment(at) for cluster, at in times.items() if at}
         dated = describe(summary, known)
         if not known:
@@ -231,7 +233,8 @@ class RoutingReport:
         return sorted(shared, key=lambda decision: bool(decision.subject.service))
 
     def _restriction(self, decision: Decision) -> Restriction:
-        subject, decisions = decision.subject, self.decisions
+        subject = decision.subject
+        decisions = self.decisions
         evacuated = decision.kind == DRAIN and (EVACUATE, subject) in decisions.holding
         ends = decisions.ends(decision) if decision.chain else 0
         return {
@@ -328,7 +331,9 @@ class RoutingReport:
         sole: Collection[ServiceKey],
         left: Remainder | None,
     ) -> PathRow:
-        path, serves, at_risk = self.current_path(cluster), set[ServiceKey](), set[ServiceKey]()
+        path = self.current_path(cluster)
+        serves = set[ServiceKey]()
+        at_risk = set[ServiceKey]()
         for group in groups:
             if _serves(group.summary, cluster):
                 serves |= group.keys
@@ -463,7 +468,8 @@ class RoutingReport:
 
     def _nodes(self, cluster: str, scopes: list[VerdictScope]) -> UnreachableNodes | None:
         """Describe unreachable nodes, unless their whole cluster is unreachable."""
-        path, router = self.path(cluster), self.planner.router
+        path = self.path(cluster)
+        router = self.planner.router
         if not scopes or path.state is Reachability.UNREACHABLE:
             return None
         names = {scope.node for scope in scopes}
@@ -486,7 +492,8 @@ class RoutingReport:
         self, cluster: str, only: ServiceKey | None = None
     ) -> list[FailingServices]:
         """Group the services that fail in a cluster, unless the whole cluster does."""
-        path, source = self.path(cluster), ReportingSource(self.planner.router)
+        path = self.path(cluster)
+        source = ReportingSource(self.planner.router)
         unchecked = self.families.cannot_probe(cluster) if self.families else ()
         answers = path.state is Reachability.REACHABLE
         groups = defaultdict[tuple[str, bool], dict[VerdictScope, ServiceKey]](dict)
@@ -597,7 +604,8 @@ def _namespaces(keys: Iterable[ServiceKey]) -> frozenset[str]:
 
 
 def _count(groups: list[_Group]) -> Counter[tuple[RouteOutcome, bool]]:
-    counts, seen = Counter[tuple[RouteOutcome, bool]](), set[ServiceKey]()
+    counts = Counter[tuple[RouteOutcome, bool]]()
+    seen = set[ServiceKey]()
     for group in sorted(groups, key=lambda group: -_SEVERITY[group.summary.outcome]):
         counts[group.summary.outcome, has_fault(group.summary)] += len(group.keys - seen)
         seen |= group.keys

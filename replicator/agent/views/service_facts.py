@@ -43,11 +43,14 @@ class FactReader:
     """Reads services at one instant. Create one for each response."""
 
     def __init__(self, config: Config, local: LocalCluster, prober: Prober) -> None:
-        self._config, self._here = config, config.cluster
+        self._config = config
+        self._here = config.cluster
         self.refusing = {name: refusing_ports(path.table) for name, path in prober.monitors.items()}
         self._monitors = prober.monitors
-        self.planner, writer = local.imports.planner, local.imports.writer
-        self._inventory, self._failed = self.planner.inventory, FailedOptIns(local)
+        self.planner = local.imports.planner
+        writer = local.imports.writer
+        self._inventory = self.planner.inventory
+        self._failed = FailedOptIns(local)
         self.kept = local.exporter.kept
         self.failing = set() if writer is None else writer.all_blocked()
         self.waiting = {} if writer is None else writer.waiting
@@ -67,7 +70,8 @@ class FactReader:
 
     def read(self, key: ServiceKey, *, after_failover: bool = False) -> Iterator[ServiceFacts]:
         """Yield the facts of each output, or what they would be without the local pods."""
-        view, router = self._inventory.read(key), self.planner.router
+        view = self._inventory.read(key)
+        router = self.planner.router
         if after_failover:
             view = replace(view, local=replace(view.local, endpoints=_NONE))
         outputs = router.outputs(view)
@@ -160,7 +164,8 @@ class FactReader:
         return _typo(local) or (export if is_imported else _MAKE_GLOBAL)
 
     def _facts(self, view: ServiceView, output: Output, preview: Preview) -> ServiceFacts:
-        uses, service = uses_of(view, output), view.global_service(output)
+        uses = uses_of(view, output)
+        service = view.global_service(output)
         offers = [self._offer(view, output, preview, name) for name in self._clusters]
         is_written = output not in {Output.XDS, Output.DISCOVERY}
         barrier = next(self._barriers(view, output), None) if is_written else None
@@ -192,12 +197,15 @@ class FactReader:
         self, view: ServiceView, output: Output, offers: list[Offer]
     ) -> set[Use]:
         """Return what the existing objects serve, for a route that is not in effect."""
-        target, service = self._inventory.target, view.local.joined
+        target = self._inventory.target
+        service = view.local.joined
         objects = target.owned(view.key) if target and not _is_node_local(view, output) else ()
         needs_ip = output is Output.IMPORT and view.imported and not view.imported.headless
         if needs_ip and not any(manifest["kind"] == "Service" for manifest in objects):
             return set()
-        uses, served, written = uses_of(view, output), set[Use](), set[str]()
+        uses = uses_of(view, output)
+        served = set[Use]()
+        written = set[str]()
         for manifest in objects:
             addresses = serving_addresses(manifest)
             if addresses and not is_ours(manifest):  # Another importer's, in shadow mode.
@@ -217,7 +225,9 @@ class FactReader:
 
     def _barriers(self, view: ServiceView, output: Output) -> Iterator[Trace]:
         """Yield what keeps every remote endpoint from the clients."""
-        key, here, service = view.key, self._here, view.global_service(output)
+        key = view.key
+        here = self._here
+        service = view.global_service(output)
 
         filters = {"target": self._config.target.namespaces}
         if output is Output.GLOBAL:
@@ -250,7 +260,9 @@ class FactReader:
             )
 
     def _offer(self, view: ServiceView, output: Output, preview: Preview, name: str) -> Offer:
-        key, index, part = view.key, self.indexes.get(name), preview.route.clusters.get(name)
+        key = view.key
+        index = self.indexes.get(name)
+        part = preview.route.clusters.get(name)
         usable = preview.inputs.endpoints.get(name, _NONE)
         published = Endpoints.of(view.remote.get(name) or usable)
         export = index.export(key) if index else None
@@ -262,11 +274,13 @@ class FactReader:
         if index and index.hides_ready(key):
             hidden_by = "accept" if export is None else "networks"
         if output is Output.IMPORT and export and not read_offer(name, export):
-            export, published = None, usable  # A global Service is no part of an import.
+            export = None  # A global Service is no part of an import.
+            published = usable
         routed = part.endpoints if part else _NONE
         overlapping = published if view.overlaps else _NONE
         # The route gives a drain as its reason even if the cluster is unreachable too.
-        undrain, path = self._undrain(name, key), self.planner.router.paths.get(name, DataPath())
+        undrain = self._undrain(name, key)
+        path = self.planner.router.paths.get(name, DataPath())
         is_dark = bool(undrain) and path.state is Reachability.UNREACHABLE
         return Offer(
             cluster=name,
@@ -294,10 +308,12 @@ class FactReader:
     def _refused_uses(self, cluster: str, key: ServiceKey, routed: Endpoints) -> dict[Use, int]:
         """Return the uses for which every ready endpoint has a refusing port."""
         refusing = self.refusing.get(cluster, set())
-        refused, working = dict[Use, int](), set[Use]()
+        refused = dict[Use, int]()
+        working = set[Use]()
         for ports, family, ready in routed.census if refusing else ():
             for port in (ports or ()) if ready else ():
-                name, number = (port.name, port.protocol), port.port or 0
+                name = (port.name, port.protocol)
+                number = port.port or 0
                 uses = ANY_USE, ("", name), (family, name)
                 if port.protocol == "TCP" and ServicePort(key, number, family) in refusing:
                     refused |= dict.fromkeys(uses, number)

@@ -69,7 +69,9 @@ class ServiceStates:
     """
 
     def __init__(self, reader: FactReader, usual_gaps: dict[ServiceKey, set[Use]]) -> None:
-        self._reader, self._planner, self._router = reader, reader.planner, reader.planner.router
+        self._reader = reader
+        self._planner = reader.planner
+        self._router = reader.planner.router
         self._usual_gaps = usual_gaps
         self._dead_ports = {
             (cluster, scope.service)
@@ -93,7 +95,8 @@ class ServiceStates:
             if number % _ROUTES_PER_STEP == 0:
                 yield
         yield from self._forget_filled_gaps()
-        survey, attempt = Survey(self._reader), self._router.defects.attempt
+        survey = Survey(self._reader)
+        attempt = self._router.defects.attempt
         suspects = {key for key in survey.suspects() if self._needs_trace(key)}
         yield
         for key in (yield from _chosen(survey, suspects)):
@@ -182,7 +185,8 @@ class ServiceStates:
         """Whether another cluster should be serving too. Without a preference, no route says so."""
         if all(self._reader.refuses(name, key) for name in route.active):
             return self._has_worked(key)
-        here, left = self._router.local_cluster, {*route.unfit, *route.emptied}
+        here = self._router.local_cluster
+        left = {*route.unfit, *route.emptied}
         if route.outcome is not RouteOutcome.NORMAL or left - {here}:
             return True
         if route.prefers_remote or here in route.standby:
@@ -194,7 +198,8 @@ class ServiceStates:
         return local.export is not None and not only_has_clients
 
     def _lacks_backup(self, key: ServiceKey, route: Summary) -> bool:
-        working, has_unfit = 0, bool(route.unfit)
+        working = 0
+        has_unfit = bool(route.unfit)
         for name in (*route.active, *route.standby, *route.reserves):
             if self._never_answers(name, key):
                 has_unfit = True

@@ -27,7 +27,9 @@ class StandByViews:
     """Reports a standby's status, and refers other requests to the leader."""
 
     def __init__(self, config: Config, clock: Clock, leadership: Leadership, tls: LiveTls) -> None:
-        self._config, self._clock, self._tls = config, clock, tls
+        self._config = config
+        self._clock = clock
+        self._tls = tls
         self._leadership = leadership
         self.defects = Defects(clock)
         self._began = datetime.fromtimestamp(clock.wall_ns() * 1e-9, UTC)

@@ -64,7 +64,8 @@ class Views:
 
     def status(self) -> Status:
         """Return the status. States are compared at equal versions, so churn is not divergence."""
-        peers, local = self.connections.peers(), self.local
+        peers = self.connections.peers()
+        local = self.local
         held = local.imports.planner.withdrawals.held
         source = _health(self.settings.source.kind, local.source)
         target = _health(self.settings.target.mode or "", local.target)
@@ -72,12 +73,14 @@ class Views:
             resources = source["resources"]
             source["resources"] = [row for row in resources if row["name"] != "target"]
             target["resources"] = [row for row in resources if row["name"] == "target"]
-        attempt, explanations = local.imports.defects.attempt, self.explanations
+        attempt = local.imports.defects.attempt
+        explanations = self.explanations
         traced = attempt("tracing services", None, lambda: traces(explanations.facts()))
         mtu = attempt("reporting MTUs", None, self.mtu.rows)
         if routing := attempt("reporting routes", None, explanations.routing.status):
             routing["probe_visit_seconds"] = round(self.health.failover.prober.visit_seconds, 1)
-        problems, standby = self.health.problems(), self.health.failover.standby
+        problems = self.health.problems()
+        standby = self.health.failover.standby
         return {
             "agent": self._agent(),
             "converged": self.health.publisher.blocked_seconds() is None and converged(peers),

@@ -51,7 +51,8 @@ def failover_obstacle(reader: FactReader, key: ServiceKey) -> Trace | None:
 def traces(reader: FactReader) -> Traces:
     """Return the ``traces`` part of the status document."""
     survey = Survey(reader)
-    suspects, attempt = survey.suspects(), reader.planner.router.defects.attempt
+    suspects = survey.suspects()
+    attempt = reader.planner.router.defects.attempt
     unserved = {
         key: broken
         for key in survey.varied(suspects)
@@ -90,8 +91,10 @@ class Survey:
     """Answers questions about all services without reading or routing any."""
 
     def __init__(self, reader: FactReader) -> None:
-        self._reader, self._planner = reader, reader.planner
-        self._inventory, self._summaries = self._planner.inventory, self._planner.router.summaries
+        self._reader = reader
+        self._planner = reader.planner
+        self._inventory = self._planner.inventory
+        self._summaries = self._planner.router.summaries
         self.here = self._inventory.settings.cluster
         self._refusing = {port.service for ports in reader.refusing.values() for port in ports}
         self._shared: Collection[ServiceKey] = ()
@@ -152,7 +155,8 @@ class Survey:
 
     def _may_be_mistaken(self, key: ServiceKey) -> bool:
         """Rule out an outage or a drain of the standby, which can affect every service."""
-        rules, down = self._inventory.others.rules, self._inventory.unreachable
+        rules = self._inventory.others.rules
+        down = self._inventory.unreachable
         return any(
             name not in down and index.stated(key) and not rules.traffic(name, key).drained
             for name, index in self._reader.indexes.items()

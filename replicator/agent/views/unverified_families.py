@@ -22,7 +22,9 @@ class UnverifiedFamilies:
     """Reads the probe results at one instant. Create one for each response."""
 
     def __init__(self, prober: Prober, router: Router, can_send: CanSend) -> None:
-        self._monitors, self._router, self._can_send = prober.monitors, router, can_send
+        self._monitors = prober.monitors
+        self._router = router
+        self._can_send = can_send
         self._agent_has = cache(self._find_whether_agent_has)
         self._clients_have = cache(self._find_whether_clients_have)
         self.of_cluster = cache(self._group_services)
@@ -50,7 +52,8 @@ class UnverifiedFamilies:
 
     def in_use(self, cluster: str, family: str, keys: Collection[ServiceKey]) -> set[ServiceKey]:
         """Return those of the services whose clients go to a cluster in one IP family."""
-        summaries, place = self._router.summaries, (cluster, family)
+        summaries = self._router.summaries
+        place = (cluster, family)
         return {
             key
             for key in keys

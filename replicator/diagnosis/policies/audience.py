@@ -37,7 +37,8 @@ def narrowed(
         values = frozenset(pod.labels[key] for pod in pods)
         remaining = {pod for pod in others if pod.labels.get(key) in values}
         if remaining != others and not key.endswith(_TRANSIENT):
-            selector, others = selector | {Requirement(key, values)}, remaining
+            selector = selector | {Requirement(key, values)}
+            others = remaining
     return selector, others
 
 

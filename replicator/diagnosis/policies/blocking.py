@@ -88,7 +88,8 @@ class _Evaluator:
     def __init__(
         self, policies: Sequence[Policy], pods: PodIndex, ports: Sequence[ServicePort]
     ) -> None:
-        self._policies, self._pods = policies, pods
+        self._policies = policies
+        self._pods = pods
         self._matching = cache(pods.matching)
         self._ingress: dict[Pod, list[Rule]] = {}
         for policy in policies:

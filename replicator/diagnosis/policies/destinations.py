@@ -87,7 +87,8 @@ def slice_of(manifest: Json) -> Slice | None:
     metadata = manifest["metadata"]
     labels = metadata.get("labels") or {}
     name = labels.get(LABEL_SERVICE) or labels.get(LABEL_PROXIED)
-    cluster, version = labels.get(LABEL_SOURCE_CLUSTER, ""), _VERSIONS.get(manifest["addressType"])
+    cluster = labels.get(LABEL_SOURCE_CLUSTER, "")
+    version = _VERSIONS.get(manifest["addressType"])
     if not name or not version or (cluster and labels.get(LABEL_MANAGED_BY) != MANAGED_BY):
         return None
     entries = manifest.get("endpoints") or []
@@ -110,7 +111,8 @@ def slice_of(manifest: Json) -> Slice | None:
 
 def service_of(manifest: Json) -> tuple[str, Service]:
     """Parse a Service or a ServiceImport, and return it with its ``NAMESPACE/NAME``."""
-    metadata, spec = manifest["metadata"], manifest.get("spec") or {}
+    metadata = manifest["metadata"]
+    spec = manifest.get("spec") or {}
     targets = {
         port.get("name") or "": port.get("targetPort") or port["port"]
         for port in spec.get("ports") or ()
@@ -129,7 +131,9 @@ class Destinations:
         services: Mapping[str, Service],
         imports: Mapping[str, Service],
     ) -> None:
-        self._here, self._services, self._imports = here, services, imports
+        self._here = here
+        self._services = services
+        self._imports = imports
         self._pods = {address: pod for pod in pods for address in pod.addresses}
 
     def ports(self, slices: Iterable[Slice]) -> Iterator[ServicePort]:
@@ -239,7 +243,8 @@ class Destinations:
             numbers.update(endpoint.port.number for endpoint in port.remote)
         names = frozenset([target if isinstance(target, str) else name])
         pod = Pod(namespace, "", service.selector)
-        unsure, expected = replace(pod, extends=pod), []
+        unsure = replace(pod, extends=pod)
+        expected = []
         any_name = isinstance(target, int) or not service.selector
         for number in sorted(numbers):
             any_number = number != target and number in NODE_PORTS

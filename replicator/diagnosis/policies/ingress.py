@@ -55,7 +55,8 @@ class IngressCheck:
         behind_node_ports: bool,
     ) -> None:
         """Behind node ports, clients arrive from nodes or a NAT, whose addresses are unknown."""
-        self._pods, self._behind_node_ports = pods, behind_node_ports
+        self._pods = pods
+        self._behind_node_ports = behind_node_ports
         self._isolating = defaultdict[Pod, list[Policy]](list)
         for policy in policies:
             for pod in () if policy.ingress is None else pods.selected(policy.selects):
@@ -67,7 +68,8 @@ class IngressCheck:
         self._writer = RuleWriter(
             ((endpoint.cluster, endpoint.address) for endpoint in remote), networks, pods
         )
-        self._admitted, self._rule = cache(self._sources_in), cache(self._rule_for)
+        self._admitted = cache(self._sources_in)
+        self._rule = cache(self._rule_for)
 
     def closed(
         self, ports: Iterable[ServicePort], destinations: Destinations

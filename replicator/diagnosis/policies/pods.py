@@ -37,7 +37,9 @@ class Pod:
 
 def pod_of(manifest: Json) -> Pod | None:
     """Parse a pod; None if it has ended, or uses the host network, where policies do not apply."""
-    metadata, spec, status = manifest["metadata"], manifest["spec"], manifest.get("status") or {}
+    metadata = manifest["metadata"]
+    spec = manifest["spec"]
+    status = manifest.get("status") or {}
     if spec.get("hostNetwork") or status.get("phase") in {"Succeeded", "Failed"}:
         return None
     ports = tuple(

@@ -52,7 +52,8 @@ class BlockingPolicy(NamedTuple):
     def finding(self) -> Finding:
         """Return a warning that names the NetworkPolicy and the egress rule to add."""
         clients = listed(self.clients, _MAX_NAMES, self.client_count)
-        services, clusters = listed(self.services, _MAX_NAMES), listed(self.clusters)
+        services = listed(self.services, _MAX_NAMES)
+        clusters = listed(self.clusters)
         effect = "they cannot fail over"
         if self.failing:
             effect = f"connections to {listed(self.failing, _MAX_NAMES)} already fail"

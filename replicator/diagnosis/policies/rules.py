@@ -162,7 +162,8 @@ class Policy(NamedTuple):
 
 def policy_of(manifest: Json) -> Policy:
     """Parse a NetworkPolicy. Raises ValueError, LookupError or TypeError if it is malformed."""
-    namespace, spec = manifest["metadata"]["namespace"], manifest.get("spec") or {}
+    namespace = manifest["metadata"]["namespace"]
+    spec = manifest.get("spec") or {}
     types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
     ingress = tuple(_rule(rule, "from", namespace) for rule in spec.get("ingress") or ())
     egress = tuple(_rule(rule, "to", namespace) for rule in spec.get("egress") or ())
@@ -196,7 +197,8 @@ def _block(block: Json) -> IpBlock:
 
 
 def _port_range(entry: Json) -> PortRange:
-    protocol, port = entry.get("protocol") or "TCP", entry.get("port")
+    protocol = entry.get("protocol") or "TCP"
+    port = entry.get("port")
     if port is None:
         return PortRange(protocol, ALL_PORTS, _MAX_PORT)
     if isinstance(port, str):

@@ -43,7 +43,8 @@ class RuleWriter:
 
     def rule(self, blocked: Iterable[Blocked]) -> Json:
         """Return an entry for a NetworkPolicy's ``spec.egress`` that admits these endpoints."""
-        ranges, ports = set[IpRange](), set[Port]()
+        ranges = set[IpRange]()
+        ports = set[Port]()
         for more_ranges, more_ports in map(self._needs, blocked):
             ranges |= more_ranges
             ports |= more_ports
@@ -99,7 +100,8 @@ def _outermost(ranges: Iterable[IpRange]) -> Iterator[str]:
         ranges, key=lambda ip_range: (ip_range.first, -ip_range.last[1])
     ):
         if last > end:
-            end, host_bits = last, (last[1] - first).bit_length()
+            end = last
+            host_bits = (last[1] - first).bit_length()
             if version == _IPV4:
                 yield str(IPv4Network((first, 32 - host_bits)))
             else:

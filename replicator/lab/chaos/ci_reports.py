@@ -21,7 +21,8 @@ _SCHEMA = (
 
 def junit(report: Report) -> str:
     """Render one test case per fault. Faults that did not run are marked as skipped."""
-    faults, left = report["faults"], report["not_begun"]
+    faults = report["faults"]
+    left = report["not_begun"]
     failed = sum(not row["passed"] for row in faults)
     seconds = sum(row["watched"] for row in faults)
     counts = {"tests": len(faults) + len(left), "failures": failed, "errors": 0, "time": seconds}

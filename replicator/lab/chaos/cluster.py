@@ -27,7 +27,8 @@ from replicator.console.cluster_access import (
 from replicator.console.kubectl_process import ErrorOutput, kill_with_descendants
 from replicator.errors import InputError, ReplicatorError, UnreachableError
 
-_STATUS_SECONDS, _API_SECONDS = 3.0, 2.0
+_STATUS_SECONDS = 3.0
+_API_SECONDS = 2.0
 """Timeouts of requests to the agent and to the API server."""
 _CLAIMS = "jsonpath={.items[*].spec.volumes[*].persistentVolumeClaim.claimName}"
 _DELETION_TIMES = (

@@ -35,7 +35,8 @@ async def _results(
 
     Raises :class:`typer.Exit` if a signal interrupts the run.
     """
-    clock, interruption = SystemClock(), Interruption()
+    clock = SystemClock()
+    interruption = Interruption()
     with tempfile.TemporaryDirectory(prefix="replicator-chaos-") as folder:
         world = make(Path(folder), script, clock)
         with interruption.watching(world.kill):
@@ -104,9 +105,11 @@ def chaos(
     if context and victim is not Choice.AGENTS:
         raise InputError("--victim cannot be combined with --context", cure="remove one of them")
     if context:
-        (wanted, make), about = installed(script, context, namespace), "installation"
+        (wanted, make) = installed(script, context, namespace)
+        about = "installation"
     else:
-        (wanted, make), about = started_here(script, victim), victim.value
+        (wanted, make) = started_here(script, victim)
+        about = victim.value
     check(wanted.faults)
     if report is not None:
         _make_directory(report)  # Fail before the long run starts.

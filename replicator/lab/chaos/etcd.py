@@ -34,7 +34,9 @@ UNSUPPORTED = {
     Kind.SECOND_WRITER: "etcd allows any client to write any key",
 }
 """Faults that do not apply to etcd, with the reason."""
-WRITES, READS, STALE_READS = "writes", "reads", "stale reads"
+WRITES = "writes"
+READS = "reads"
+STALE_READS = "stale reads"
 """The first two fail without a quorum. All three fail while the member is down."""
 
 _TIMEOUT_SECONDS = 2.0
@@ -175,7 +177,8 @@ class Etcd(Members, Victims):
         self, region: str, what: str, body: Mapping[str, Any]
     ) -> dict[str, Any] | None:
         """Call the JSON gateway. Return None on a timeout or an error response."""
-        url, patience = f"http://{self.address(region)}/v3/{what}", _TIMEOUT_SECONDS
+        url = f"http://{self.address(region)}/v3/{what}"
+        patience = _TIMEOUT_SECONDS
         try:
             async with (
                 aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(patience)) as session,

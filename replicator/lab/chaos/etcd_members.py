@@ -65,7 +65,8 @@ class Members(World):
     def config(self, region: str, ports: dict[tuple[str, str], int]) -> dict[str, Any]:
         """Configure a member with the timeouts that etcd recommends for these latencies."""
         del ports
-        home, client = self.home(region), f"http://{self.address(region)}"
+        home = self.home(region)
+        client = f"http://{self.address(region)}"
         slowest = 2 * max(one_way_ms(a, b) for a in self.regions for b in self.regions)
         members = (f"{member}={self.url(member)}" for member in self.regions)
         return {

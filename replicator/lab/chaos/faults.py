@@ -26,9 +26,11 @@ from replicator.transport.certificate_authority import CLUSTER_DAYS
 
 Injector = Callable[[ChaosWorld, Fault], AbstractAsyncContextManager[None]]
 
-_CERTIFICATE_SECONDS, _DAY_SECONDS = 5.0, 86400
+_CERTIFICATE_SECONDS = 5.0
+_DAY_SECONDS = 86400
 """The expiring certificate stays valid long enough for the agent to reload it."""
-_RUNS, _RESTS = 0.05, 0.45
+_RUNS = 0.05
+_RESTS = 0.45
 """Seconds for which a throttled agent alternately runs and is paused."""
 _LOG_HEADROOM = 64 * 1024
 """Bytes allowed beyond the log's current size, so the agent can still log on a full disk."""
@@ -145,7 +147,8 @@ async def _disk_full(world: ChaosWorld, fault: Fault) -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def _clock(world: ChaosWorld, fault: Fault) -> AsyncIterator[None]:
-    path, by = world.home(fault.region) / "clock.json", fault.by or 0.0
+    path = world.home(fault.region) / "clock.json"
+    by = fault.by or 0.0
     if fault.fault is Kind.CLOCK_STEP:
         set_clock(path, by)
     else:

@@ -185,7 +185,8 @@ class Installation:
 
     async def _write(self, region: str) -> None:
         """Keep reconciling a region's source slices, so failed writes are retried."""
-        wanted, held = self._wanted[region], dict[str, Sequence[str]]()
+        wanted = self._wanted[region]
+        held = dict[str, Sequence[str]]()
         while True:
             await self._clock.sleep(_RETRY_SECONDS)
             for name, addresses in list(wanted.items()):
@@ -194,7 +195,8 @@ class Installation:
 
     async def _put(self, region: str, name: str, addresses: Sequence[str]) -> bool:
         """Update a slice. Its resourceVersion stops a delayed write from undoing a later one."""
-        cluster, wanted = self._clusters[region], endpoint_slice(name, addresses)
+        cluster = self._clusters[region]
+        wanted = endpoint_slice(name, addresses)
         path = f"{_SLICES}/{wanted['metadata']['name']}"
         stored = await cluster.ask("GET", path)
         if stored is None:

@@ -10,7 +10,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-SERVICES, ENDPOINTS = 4, 6
+SERVICES = 4
+ENDPOINTS = 6
 """Services per region, and endpoints per service."""
 MAX_REGIONS = 8
 """This limit gives each region a separate range of two million addresses."""
@@ -106,8 +107,10 @@ class Ledger:
     def look(self, region: str, shown: Iterable[Element]) -> None:
         """Record the remote endpoints currently visible in ``region``."""
         counts = Counter(shown)
-        now, before = set(counts), self._shown.get(region, set())
-        seen_removed, tally = self._seen_removed[region], self._tally
+        now = set(counts)
+        before = self._shown.get(region, set())
+        seen_removed = self._seen_removed[region]
+        tally = self._tally
         tally.doubled.update((region, element) for element, count in counts.items() if count > 1)
         tally.lost.update((region, element) for element in before - now if element in self._since)
         tally.resurrected.update((region, element) for element in now & seen_removed)
@@ -116,7 +119,8 @@ class Ledger:
 
     def hear(self, region: str, changes: Iterable[Change]) -> None:
         """Record the local and remote changes that ``region`` committed, in order."""
-        removed, tally = self._removed[region], self._tally
+        removed = self._removed[region]
+        tally = self._tally
         for element, gone in changes:
             if not gone and element in removed:
                 tally.resurrected.add((region, element))
@@ -141,7 +145,8 @@ class Ledger:
 
     def take(self, late: Tally) -> Tally:
         """Return the errors since the last call, plus the overdue changes in ``late``."""
-        tally, self._tally = self._tally, Tally()
+        tally = self._tally
+        self._tally = Tally()
         tally.lost |= late.lost
         tally.resurrected |= late.resurrected
         return tally

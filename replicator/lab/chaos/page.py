@@ -12,7 +12,8 @@ from replicator.lab.chaos.report import failover, outages
 
 Report = dict[str, Any]
 
-_WIDTH, _HEIGHT = 1000, 40
+_WIDTH = 1000
+_HEIGHT = 40
 _STEPS = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600)
 _MAX_TICKS = 10
 _STYLE = """
@@ -91,7 +92,8 @@ def _timeline(row: Report, longest: float) -> Iterator[str]:
     """Draw the phases, with the duration of the fault below them."""
 
     def bar(name: str, begin: float, end: float, top: int, height: int) -> str:
-        left, width = begin / longest * _WIDTH, (end - begin) / longest * _WIDTH
+        left = begin / longest * _WIDTH
+        width = (end - begin) / longest * _WIDTH
         place = f'x="{left:.1f}" y="{top}" width="{width:.1f}" height="{height}"'
         return f'<rect class="{name}" {place}/>'
 

@@ -105,7 +105,9 @@ class Result:
         return not self.broken
 
     def _time_failures(self) -> Iterator[str]:
-        fault, seen, recovery = self.fault, self.degraded_at, self.recovery
+        fault = self.fault
+        seen = self.degraded_at
+        recovery = self.recovery
         if fault.degraded is not None and seen is None:
             yield "the fault was not detected"
         elif fault.degraded is not None and seen is not None and seen > fault.degraded:
@@ -117,7 +119,8 @@ class Result:
 
     def _endpoint_failures(self) -> Iterator[str]:
         for name in COUNTS:
-            elements, bound = sorted(getattr(self.tally, name)), getattr(self.fault, name)
+            elements = sorted(getattr(self.tally, name))
+            bound = getattr(self.fault, name)
             if len(elements) > bound:
                 region, element = elements[0]
                 message = f"{len(elements)} {name} (limit {bound})"

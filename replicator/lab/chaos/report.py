@@ -82,7 +82,8 @@ def outages(row: dict[str, Any]) -> str:
 
 def failover(row: dict[str, Any]) -> str:
     """Describe when traffic left the region and returned; empty if it did not leave."""
-    left, back = row["routing"]["failover_seconds"], row["routing"]["failback_seconds"]
+    left = row["routing"]["failover_seconds"]
+    back = row["routing"]["failback_seconds"]
     if left is None:
         return ""
     returned = "" if back is None else f" and returned {back:.1f} s after the fault ended"

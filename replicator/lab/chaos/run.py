@@ -101,7 +101,8 @@ class Run:
             await self._clock.sleep(_PROBE_WARMUP_SECONDS)
             await self._until_ready()
             self._outages.clear()
-            first, results = self._clock.monotonic(), list[Result]()
+            first = self._clock.monotonic()
+            results = list[Result]()
             for fault in self._script.faults:
                 results.append(await self._run_fault(fault, first))
                 if results[-1].recovery is None or self._clock.monotonic() - first >= seconds:
@@ -144,7 +145,8 @@ class Run:
         return troubles
 
     async def _run_fault(self, fault: Fault, first: float) -> Result:
-        clock, timeline = self._clock, Timeline()
+        clock = self._clock
+        timeline = Timeline()
         if fault.fault is Kind.REGION_LOST:
             self._alive.remove(fault.region)
         before = {} if fault.expected is Traffic.ANY else await self._baseline(fault)

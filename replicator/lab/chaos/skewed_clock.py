@@ -22,7 +22,9 @@ class SetClock(SystemClock):
     def __init__(self, path: Path) -> None:
         self._path = path
         self._polled_at = 0.0
-        self._ahead, self._gains, self._since = 0.0, 0.0, 0.0
+        self._ahead = 0.0
+        self._gains = 0.0
+        self._since = 0.0
 
     def wall_ns(self) -> int:
         now = self.monotonic()

@@ -95,7 +95,8 @@ class Judge:
         return Verdict(self._fault.expected, self._failover, self._failback, (*self._failures(),))
 
     def _failures(self) -> Iterator[str]:
-        fault, bound = self._fault, self._fault.failover
+        fault = self._fault
+        bound = self._fault.failover
         if not self._moves:
             if self._moved:
                 yield f"traffic moved although all endpoints were reachable: {self._moved}"

@@ -45,7 +45,8 @@ class ChaosWorld(World):
     """The agents that :mod:`replicator.lab.chaos.faults` acts on."""
 
     def __init__(self, folder: Path, script: Script, clock: Clock) -> None:
-        churn, regions = Churn(SERVICES, 0, 0.0, 0, 0.0), script.regions
+        churn = Churn(SERVICES, 0, 0.0, 0, 0.0)
+        regions = script.regions
         super().__init__(folder, regions, churn, one_way_ms, clock, AGENT)
         self.clock = clock
         self._isolated: set[str] = set()

@@ -18,7 +18,8 @@ from replicator.lab.demo.network import FILE, ProbeDialer
 
 def main(path: Path) -> None:
     """Run the agent of a configuration file."""
-    clock, config = SystemClock(), load_config(path, os.environ)
+    clock = SystemClock()
+    config = load_config(path, os.environ)
     dialer = ProbeDialer(path.parent.with_name(FILE), config.cluster, clock)
     run_agent(path, clock, Surroundings(dial=dialer.dial))
 

@@ -84,7 +84,8 @@ class ProbeDialer:
         if delay is None:
             await self.clock.sleep(seconds)
             return Result.TIMEOUT, seconds
-        result, rtt = Result.REFUSED, 0.0
+        result = Result.REFUSED
+        rtt = 0.0
         if pod.port is not None:
             result, rtt = await dial_tcp(LOOPBACK, pod.port, seconds)
         await self.clock.sleep(delay)

@@ -18,7 +18,11 @@ _LABEL = 15
 _TERMINAL_COLORS = dict(zip(REGIONS, ("blue", "green", "magenta", "cyan", "yellow"), strict=True))
 _FILLS = dict(zip(REGIONS, ("#3b82d6", "#2e9e6b", "#9a6bd1", "#2aa7b8", "#c9962b"), strict=True))
 _FILLS[FAILED] = "#e0443a"
-_WIDTH, _ROW, _TOP, _LEFT, _CHART = 760, 26, 64, 130, 550
+_WIDTH = 760
+_ROW = 26
+_TOP = 64
+_LEFT = 130
+_CHART = 550
 _STYLE = """
   .ground { fill: #ffffff } text { fill: #1c2126 } .quiet { fill: #5a646e }
   @media (prefers-color-scheme: dark) {
@@ -108,7 +112,9 @@ def lines(shown: Picture) -> list[Text]:
 
 
 def _svg_row(row: Row, top: int) -> str:
-    width, at, bars = _CHART / COLUMNS, 0, ""
+    width = _CHART / COLUMNS
+    at = 0
+    bars = ""
     for cell, same in groupby(row.cells):
         count = len(list(same))
         if cell:

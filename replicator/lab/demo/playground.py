@@ -12,7 +12,8 @@ from replicator.lab.demo.stage import POLL_SECONDS, Stage, named
 from replicator.lab.demo.workload import CART, NAMESPACE, zones_of
 from replicator.lab.harness.relay import PLACES
 
-_STOP, _CUT = "stop", "cut"
+_STOP = "stop"
+_CUT = "cut"
 _EFFECTS = {
     _STOP: ("The pods in {} stop.", "The pods in {} start."),
     _CUT: ("{} is cut off.", "{} is reconnected."),
@@ -23,7 +24,8 @@ class Playground:
     """Applies the faults that the files in a directory name, such as ``cut-us-west-2``."""
 
     def __init__(self, stage: Stage, faults: Path) -> None:
-        self._stage, self._faults = stage, faults
+        self._stage = stage
+        self._faults = faults
         regions = stage.world.regions
         self._places = [*regions, *(zone for region in regions for zone in zones_of(region))]
         self._names: set[str] = set()
@@ -41,7 +43,8 @@ class Playground:
             shlex.quote(str(path))
             for path in (sysconfig.get_path("scripts"), world.operator, self._faults)
         )
-        stop, cut = f'"$FAULTS/{_STOP}-{home}"', f'"$FAULTS/{_CUT}-{backup}"'
+        stop = f'"$FAULTS/{_STOP}-{home}"'
+        cut = f'"$FAULTS/{_CUT}-{backup}"'
         zone = f'"$FAULTS/{_CUT}-{zones_of(backup)[0]}"'
         return [
             "The demo runs until Ctrl-C. Open the status page, and paste into another terminal:",

@@ -41,7 +41,10 @@ class Stage:
     """The running regions and their clients."""
 
     def __init__(self, plan: Plan, clock: Clock, screen: Screen, world: DemoWorld) -> None:
-        self.plan, self.clock, self.screen, self.world = plan, clock, screen, world
+        self.plan = plan
+        self.clock = clock
+        self.screen = screen
+        self.world = world
         self.clients = clients_of(world.regions)
         self.began = clock.monotonic()
         """When the clients started."""
@@ -68,7 +71,8 @@ class Stage:
 
     async def start(self) -> None:
         """Start the regions, and wait until each is prepared to fail over."""
-        world, screen = self.world, self.screen
+        world = self.world
+        screen = self.screen
         screen.say(
             f"Starting {len(world.regions)} regions, each with an agent and a client.",
             "Simulated: Kubernetes and the network. Real: agents, mTLS, probes and HTTP.",

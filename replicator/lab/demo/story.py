@@ -32,7 +32,9 @@ class Story:
     """One run of the acts. The first region loses its pods, and the second takes over."""
 
     def __init__(self, stage: Stage) -> None:
-        self._stage, self._world, self._now = stage, stage.world, stage.clock.monotonic
+        self._stage = stage
+        self._world = stage.world
+        self._now = stage.clock.monotonic
         self._home, self._backup = stage.world.regions[:2]
         self._acts: list[float] = []
         self._results: list[str] = []
@@ -78,7 +80,8 @@ class Story:
     # ---- the acts ------------------------------------------------------------------------------
 
     async def _pods_die(self) -> None:
-        home, world = self._home, self._world
+        home = self._home
+        world = self._world
         self._begin(
             f"The pods in {PLACES[home]} ({home}) die. "
             f"Kubernetes takes {READINESS_SECONDS:g} s to notice."
@@ -103,7 +106,8 @@ class Story:
         self._stage.narrate(f"{PLACES[backup]} adds a pod while cut off, so the replicas differ.")
 
     async def _region_returns(self) -> None:
-        stage, place = self._stage, PLACES[self._backup]
+        stage = self._stage
+        place = PLACES[self._backup]
         self._begin(f"{place} returns.")
         self._world.set_cut([])
         await stage.until(self._divided, "the replicas did not converge")
@@ -137,7 +141,8 @@ class Story:
 
     async def _users_of_backup(self) -> list[Client]:
         """Wait until the clients that lack local pods use the second region, and return them."""
-        stage, backup = self._stage, self._backup
+        stage = self._stage
+        backup = self._backup
         clients = [
             client
             for client in stage.clients[:-1]
@@ -161,7 +166,8 @@ class Story:
         The reported time runs from the fault to the slowest client's first answer after its last
         request that failed or went to that region.
         """
-        stage, began = self._stage, self._acts[-1]
+        stage = self._stage
+        began = self._acts[-1]
         regions = {client.region for client in clients} | (set(self._world.regions) - {away_from})
         clear_since: float | None = None
         moves: list[float] = []

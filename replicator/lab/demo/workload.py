@@ -9,7 +9,9 @@ from clusters.names import LABEL_MANAGED_BY, LABEL_PROXIED
 from clusters.policy import AFFINITY, FAILOVER, MIN_READY, PREFIX, REST
 from replicator.lab.demo.network import Pod
 
-NAMESPACE, CART, SEARCH = "shop", "cart", "search"
+NAMESPACE = "shop"
+CART = "cart"
+SEARCH = "search"
 SERVICES = (CART, SEARCH)
 """The clients call the first. The second is spread over all regions."""
 WITHOUT_CART = "sa-east-1"
@@ -65,7 +67,8 @@ def slice_of(name: str, pods: Iterable[Pod]) -> dict[str, Any]:
 
 def proxied(slices: Iterable[dict[str, Any]], service: str) -> list[str]:
     """Return the addresses that kube-proxy uses: ready ones, or else serving, terminating ones."""
-    ready, fallback = set[str](), set[str]()
+    ready = set[str]()
+    fallback = set[str]()
     for manifest in slices:
         if manifest["metadata"]["labels"].get(LABEL_PROXIED) == service:
             for endpoint in manifest["endpoints"]:

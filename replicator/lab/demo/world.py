@@ -147,7 +147,8 @@ class DemoWorld(World):
 
     def set_cut(self, places: list[str]) -> None:
         """Cut these regions and zones off and reconnect the rest. A region includes its agent."""
-        before, self.network.cut = self.network.cut, places
+        before = self.network.cut
+        self.network.cut = places
         self._save_network()
         for region in self.regions:
             if region in places and region not in before:

@@ -27,7 +27,8 @@ class Interruption:
     @contextmanager
     def watching(self, kill: Callable[[], None]) -> Iterator[None]:
         """Handle termination signals within the context. Ignored signals stay ignored."""
-        loop, task = asyncio.get_running_loop(), asyncio.current_task()
+        loop = asyncio.get_running_loop()
+        task = asyncio.current_task()
         assert task is not None  # noqa: S101 - called within a task
 
         def received(number: int) -> None:

@@ -50,7 +50,9 @@ class _Search:
     """Runs seeds and accumulates their results."""
 
     def __init__(self, shape: Shape, cut: Cut, *, shrink: bool) -> None:
-        self._shape, self._cut, self._shrink = shape, cut, shrink
+        self._shape = shape
+        self._cut = cut
+        self._shrink = shrink
         self.sums: Counter[str] = Counter()
         self.runs = 0
         self.failed: list[dict[str, Any]] = []

@@ -50,7 +50,8 @@ class Disk:
     def keep_own(self, batch: OwnBatch) -> None:
         """Store a local batch in one synced transaction."""
         floor = 0 if self.own is None else self.own.floor
-        self.own, self.clean_stamp = batch, None
+        self.own = batch
+        self.clean_stamp = None
         _put(self.rows, batch.entries, batch.floor if batch.floor > floor else -1)
 
     def sync(self, number: int | None = None) -> None:
@@ -93,8 +94,11 @@ class Disk:
         """Return a copy of the synced data."""
         remotes = {origin: (store, dict(rows)) for origin, (store, rows) in self.remotes.items()}
         same = copy(self)
-        same.rows, same.remotes, same.facts = dict(self.rows), remotes, dict(self.facts)
-        same.unsynced, same.rotten = deque(), set(self.rotten)
+        same.rows = dict(self.rows)
+        same.remotes = remotes
+        same.facts = dict(self.facts)
+        same.unsynced = deque()
+        same.rotten = set(self.rotten)
         return same
 
     def restored_own(self, origin: Origin, signer: Signer) -> OwnOrigin:
@@ -122,7 +126,8 @@ class Disk:
         """
         remotes = []
         for origin, (store, rows) in sorted(self.remotes.items()):
-            remote, head = RemoteOrigin(origin), decode_head(store.head)
+            remote = RemoteOrigin(origin)
+            head = decode_head(store.head)
             elements = OriginSet.restored(head.version, head.floor, rows.values())
             whole = remote.restore(elements, head, decode_record(store.record))
             rotten = origin in self.rotten

@@ -127,8 +127,10 @@ class Stage:
         """Check a process after an event, then send its pending frames."""
         self.monitor.look(process)
         while process.woken or process.closing:
-            woken, closing = [*process.woken, *process.closing], process.closing
-            process.woken, process.closing = {}, []
+            woken = [*process.woken, *process.closing]
+            closing = process.closing
+            process.woken = {}
+            process.closing = []
             for number in woken:
                 pipe = self.network.pipe_of(process, number)
                 if pipe is not None:
@@ -157,7 +159,8 @@ class Stage:
 
     def open(self, pipe: Pipe, *, dialled: bool) -> None:
         """Open a session at the receiving end of ``pipe``."""
-        process, peer = pipe.process, pipe.route[0]
+        process = pipe.process
+        peer = pipe.route[0]
         now = process.site.monotonic(self.now)
         number, effects = process.replica.open_session(peer, dialled=dialled, now=now)
         self.network.opened(pipe, number)
@@ -207,7 +210,8 @@ class Stage:
 
     def hand(self, process: Process, number: int, frame: bytes) -> None:
         """Pass a frame to session ``number`` of a process."""
-        now, wall_ns = process.site.monotonic(self.now), process.wall_ns(self.now)
+        now = process.site.monotonic(self.now)
+        wall_ns = process.wall_ns(self.now)
         self.monitor.hears(process, number, frame)
         self.act(process, process.replica.receive(number, frame, now, wall_ns))
 
@@ -226,7 +230,8 @@ class Stage:
 
     def gone(self, pipe: Pipe) -> None:
         """Close the session at the receiving end of ``pipe``."""
-        process, number = pipe.process, pipe.number
+        process = pipe.process
+        number = pipe.number
         if number is None or not process.alive:
             return
         self.network.closed(pipe)
@@ -243,7 +248,8 @@ class Stage:
     def resume(self, pipes: list[Pipe]) -> None:
         """Deliver stalled frames one delay after their route reopens."""
         for pipe in pipes:
-            missed, pipe.missed = pipe.missed, 0
+            missed = pipe.missed
+            pipe.missed = 0
             for _ in range(missed):
                 self.at(self.network.delay(*pipe.route), lambda pipe=pipe: self.arrive(pipe))  # type: ignore[misc]  # mypy cannot infer the lambda
 

@@ -178,7 +178,8 @@ def _twin(world: World, step: Step) -> None:
 def decide(world: World, process: Process, topic: Topic, setting: Setting) -> None:
     """Submit an operator decision to an agent. A rejected decision has no effect."""
     kind, subject = topic
-    replica, wall_ns = process.replica, process.wall_ns(world.now)
+    replica = process.replica
+    wall_ns = process.wall_ns(world.now)
     cluster = replica.remotes.get(subject.cluster)
     own = subject.cluster == process.cluster
     epoch = replica.own.epoch if own else 0 if cluster is None else cluster.version.epoch

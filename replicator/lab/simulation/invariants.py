@@ -44,7 +44,10 @@ _CREDIT = 16
 """Each commit adds this many elements to the budget for full comparisons."""
 _SAMPLE_SIZE = 16
 """The number of origins checked after every step, in addition to those that changed."""
-_HEADS, _WANT, _TRANSFER, _DECIDED = 3, 4, 6, 9
+_HEADS = 3
+_WANT = 4
+_TRANSFER = 6
+_DECIDED = 9
 """The message types that carry version claims or decisions."""
 
 
@@ -121,7 +124,9 @@ class Monitor:
 
     def sealed(self, process: Process, batch: OwnBatch) -> None:
         """Check properties 8, 22, 28 and 47 for a new batch, and record its state."""
-        own, cluster, head = process.replica.own, process.cluster, batch.head
+        own = process.replica.own
+        cluster = process.cluster
+        head = batch.head
         stamps = [entry[1] for entry in batch.entries]
         if batch.last_stamp > batch.ceiling or max(stamps, default=0) > head.stamp:
             raise Violation("8", f"{process.name} issued {batch.last_stamp} above its ceiling")
@@ -190,7 +195,8 @@ class Monitor:
         waiting = self._waiting.get(process.name)
         if not waiting:
             waiting = self._waiting[process.name] = list(remotes)
-        turn, waiting[-_SAMPLE_SIZE:] = waiting[-_SAMPLE_SIZE:], []
+        turn = waiting[-_SAMPLE_SIZE:]
+        waiting[-_SAMPLE_SIZE:] = []
         moved = (effect.origin for effect in process.changed)
         return [
             (origin, remotes[origin])
@@ -199,7 +205,8 @@ class Monitor:
         ]
 
     def _notified(self, process: Process, effect: Changed, record: _Record) -> None:
-        take, changes = process.decided.take, effect.changes
+        take = process.decided.take
+        changes = effect.changes
         for element, before, after, _ in changes:
             if record.view.get(element) != before:
                 raise Violation("12", f"{process.name} reported a change with a wrong old value")
@@ -234,8 +241,10 @@ class Monitor:
                 raise Violation("24", f"{process.name} is linked to forgotten {session.cluster}")
 
     def _committed(self, process: Process, origin: Origin, record: _Record, head: Head) -> None:
-        name, cluster = process.name, origin
-        former, record.head = record.head, head
+        name = process.name
+        cluster = origin
+        former = record.head
+        record.head = head
         elements = process.replica.remotes[origin].elements
         truth = self.truth.marks.get((cluster, head.version, head.root))
         if elements.version != head.version or truth is None:
@@ -317,7 +326,8 @@ class Monitor:
             raise Violation("14", f"{process.name} claims {version} of {origin}")
 
     def _transfer(self, process: Process, sent: m.Transfer) -> None:
-        name, cluster = process.name, sent.origin
+        name = process.name
+        cluster = sent.origin
         top = sent.entries[-1][1] if sent.entries else sent.start
         if sent.head is None and sent.to != top:
             raise Violation("14", f"{name} claims {sent.to} of {cluster}, but sent {top}")

@@ -36,9 +36,11 @@ def moved(mark: Mark, changes: Iterable[Change]) -> Mark:
     count, total = mark
     for element, before, after, _ in changes:
         if before is not None:
-            count, total = count - 1, total - hash((element, before))
+            count = count - 1
+            total = total - hash((element, before))
         if after is not None:
-            count, total = count + 1, total + hash((element, after))
+            count = count + 1
+            total = total + hash((element, after))
     return count, total
 
 

@@ -193,7 +193,8 @@ class Network:
         """Send a frame, or None to end the stream. Return its delay, or None if it is lost."""
         if pipe.dead:
             return None
-        now, size = self._timer.now, 0 if frame is None else len(frame)
+        now = self._timer.now
+        size = 0 if frame is None else len(frame)
         self.frames += 1
         self.bytes += size
         begin = max(now, pipe.free_at)

@@ -74,7 +74,9 @@ _AMOUNTS = {
     "version": (0, 1, 2),
 }
 """The possible amounts of each fault."""
-_OLDER, _STAYS, _ITSELF = 0.3, 0.5, 0.2
+_OLDER = 0.3
+_STAYS = 0.5
+_ITSELF = 0.2
 _WEIGHTS = {"break": 6, "dial": 2, "oneway": 2, "partition": 2, "crash": 3, "floor": 3, "admit": 2}
 """The relative frequency of each fault; the default is 1."""
 

@@ -57,7 +57,9 @@ class Process:
         ``skew_ns`` is the offset of this machine's wall clock from the site's.
         """
         self._skew_ns = skew_ns
-        self.site, self.disk, self.name = site, disk, name
+        self.site = site
+        self.disk = disk
+        self.name = name
         self.release = site.release
         self.cluster = site.name
         self.alive = True
@@ -115,7 +117,8 @@ class Process:
         return KeyedVerifier()
 
     def _restored(self, plan: Plan, now: float) -> Replica:
-        site, disk = self.site, self.disk
+        site = self.site
+        disk = self.disk
         own = disk.restored_own(site.name, self.signer())
         me = me_of(site.name, self.name, self.release)
         replica = _Replica(
@@ -141,7 +144,8 @@ class Process:
         self.replica.own.state(key, shown if newer else stated, self.wall_ns(now))
         if shown == held:
             return
-        gone, come = mark_of(held.items()), mark_of(shown.items())
+        gone = mark_of(held.items())
+        come = mark_of(shown.items())
         count, total = self.stated_mark
         self.stated_mark = (count - gone[0] + come[0], total - gone[1] + come[1])
         self.touched.update(element for element, _ in held.items() ^ shown.items())
@@ -178,11 +182,13 @@ class Process:
         """Write the sealed batch to disk."""
         assert self.sealed is not None  # noqa: S101 - called once after seal
         self.disk.keep_own(self.sealed)
-        self.stored, self.sealed = self.sealed, None
+        self.stored = self.sealed
+        self.sealed = None
 
     def publish(self, now: float) -> None:
         """Release the stored batch for sending."""
-        self.stored, self.publishing = None, False
+        self.stored = None
+        self.publishing = False
         self.loop.perform(self.replica.published(self.site.monotonic(now)))
 
     def tick(self, now: float) -> None:

@@ -88,11 +88,14 @@ class Site:
     def drift(self, now: float, ppm: int) -> None:
         """Make the wall clock run fast by ``ppm`` from now on."""
         self._offset_ns += round((now - self._since) * 1e3 * self._ppm)
-        self._since, self._ppm = now, ppm
+        self._since = now
+        self._ppm = ppm
 
     def set_right(self, now: float) -> None:
         """Undo all jumps and drifts."""
-        self._offset_ns, self._since, self._ppm = self._base_offset_ns, now, 0
+        self._offset_ns = self._base_offset_ns
+        self._since = now
+        self._ppm = 0
 
     def set(self, service: str, amount: int) -> ServiceKey:
         """Set a service's endpoints and readiness from the bits of ``amount``."""

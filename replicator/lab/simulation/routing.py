@@ -35,7 +35,9 @@ class RoutingChecker:
     """Call :meth:`run` in place of ``World.run``, and :meth:`finish` after convergence."""
 
     def __init__(self, world: World, routing: Routing) -> None:
-        self._world, self._routing, region = world, routing, routing.region
+        self._world = world
+        self._routing = routing
+        region = routing.region
         key = ServiceKey("shop" if world.plan.churn else "steps", "cart")
         annotations = {
             AFFINITY: routing.affinity,
@@ -62,7 +64,8 @@ class RoutingChecker:
 
     def run(self, until: float) -> None:
         """Advance the world, pausing at each probe tick to route."""
-        world, clock = self._world, self._api.clock
+        world = self._world
+        clock = self._api.clock
         while clock.now + TICK_SECONDS <= until:
             clock.now += TICK_SECONDS
             world.run(clock.now)
@@ -74,7 +77,8 @@ class RoutingChecker:
 
     def finish(self) -> None:
         """Continue until all paths have recovered. Replication is paused, which keeps it cheap."""
-        clock, paths = self._api.clock, self._paths.values()
+        clock = self._api.clock
+        paths = self._paths.values()
         clock.now = max(clock.now + TICK_SECONDS, self._world.now)
         agent = self._attach(self._world.processes[self._routing.region])
         for path in paths:
@@ -91,16 +95,19 @@ class RoutingChecker:
         if self._agent is None or self._agent.process is not process:
             saved = {} if self._agent is None else self._agent.states()
             self._agent = RoutingAgent(process, self._api, saved)
-            self._inputs, self._commits = None, -1
+            self._inputs = None
+            self._commits = -1
             for path in self._paths.values():
                 path.restart()
         return self._agent
 
     def _read_inputs(self, agent: RoutingAgent) -> bool:
         """Return whether replication or the local cluster has changed an input of the route."""
-        key, remote = self._api.key, agent.remote
+        key = self._api.key
+        remote = agent.remote
         if agent.process.commits != self._commits:
-            self._commits, published = agent.process.commits, remote.view(key)
+            self._commits = agent.process.commits
+            published = remote.view(key)
             self._published = published
             for name, endpoints in published.items():
                 self._paths[name].pods.update(endpoint.address for endpoint in endpoints)
@@ -172,7 +179,8 @@ class RoutingChecker:
         self._check_replacement(agent)
 
     def _check_outputs(self, agent: RoutingAgent) -> None:
-        router, key = agent.router, self._api.key
+        router = agent.router
+        key = self._api.key
         view = router.read(key)
         # By design, outputs treat unconfirmed clusters and a drained local cluster differently.
         if view.unconfirmed or agent.remote.rules.traffic(view.cluster, key) != UNTOUCHED:
@@ -186,7 +194,8 @@ class RoutingChecker:
 
     def _check_replacement(self, agent: RoutingAgent) -> None:
         """Start an agent that has no disk and no peers, only the slices and the checkpoint."""
-        old, clock = agent.process, self._api.clock
+        old = agent.process
+        clock = self._api.clock
         decisions = old.replica.decisions.table
         stored = encode(Checkpoint(tuple(decisions.values()), paths=agent.states()), old.cluster)
         checkpoint = decode(stored, old.cluster)

@@ -34,7 +34,9 @@ class ApiServer(SimulatedCluster):
     """One global Service and its EndpointSlices, which outlive the agents."""
 
     def __init__(self, site: Site, key: ServiceKey, annotations: Mapping[str, str]) -> None:
-        self.key, self.clock, self._site = key, SiteClock(site), site
+        self.key = key
+        self.clock = SiteClock(site)
+        self._site = site
         super().__init__(
             cluster=site.name, seed=0, services=0, endpoints=0, churn=0, clock=self.clock
         )
@@ -95,16 +97,19 @@ class RoutingAgent:
     """The routing state of one process. ``saved`` holds the checkpointed probe states."""
 
     def __init__(self, process: Process, api: ApiServer, saved: Mapping[str, PathState]) -> None:
-        self.process, self._key = process, api.key
+        self.process = process
+        self._key = api.key
         self.remote = RemoteView(process.replica, process.peers, api.clock.monotonic)
         settings = InventorySettings(process.cluster, mcs=True)
         planner = build_planner(
             settings, (api, api), self.remote, api.clock, defects=Uncontained(api.clock)
         )
-        inventory, self._renderer = planner.inventory, planner.renderer
+        inventory = planner.inventory
+        self._renderer = planner.renderer
         self.router = Router(inventory, api.clock, lambda *_: None, restored=lambda: True)
         self.source = _OneService(self.router)
-        self.source.key, self.source.targets = api.key, {}
+        self.source.key = api.key
+        self.source.targets = {}
         self.monitors = {
             name: PathMonitor(name, self.source, saved=saved.get(name))
             for name in sorted(process.peers)

@@ -187,7 +187,8 @@ def _run(plan: Plan, trace: Trace | None) -> SimulationReport:
     world = World(plan, trace)
     for step in plan.steps:
         world.at(step.at, lambda step=step: perform(world, step))  # type: ignore[misc]  # mypy cannot infer the lambda
-    failure, rested_after = None, None
+    failure = None
+    rested_after = None
     try:
         routing = None if plan.routing is None else RoutingChecker(world, plan.routing)
         (routing or world).run(plan.seconds)
@@ -314,7 +315,8 @@ class Shrinker:
         failure = self._run(cut.apply(self._plan)).found
         if failure is None or failure.rule != self._rule:
             return False
-        self.cut, self.found = cut, failure
+        self.cut = cut
+        self.found = failure
         return True
 
     def shrink(self) -> Cut:

@@ -25,7 +25,8 @@ View = dict[bytes, bytes]
 UNKNOWN_KIND = 77
 """An element kind that the current version does not know."""
 _LATER = "later"
-_BEAT, _LATER_MESSAGE = 7, 99
+_BEAT = 7
+_LATER_MESSAGE = 99
 
 
 class Release(IntEnum):

@@ -19,9 +19,11 @@ from replicator.lab.simulation.region import Site
 _SYNC_SECONDS = _REVIEW_SECONDS = 2.0
 _TWIN_SKEW_NS = 1_234_567
 """A duplicate agent runs on another machine, with a slightly different clock."""
-_REFUSALS, _REFUSED_SECONDS = 6, 60.0
+_REFUSALS = 6
+_REFUSED_SECONDS = 60.0
 """The maximum exponent and delay of the backoff after rejected dials."""
-_STORM, _STORM_PER_PAIR = 5_000, 500
+_STORM = 5_000
+_STORM_PER_PAIR = 500
 """More frames than this in one virtual second count as a message storm."""
 
 
@@ -70,7 +72,8 @@ class World(Stage):
     def post(self, process: Process, across: Pipe, frame: bytes) -> None:
         """Send one frame, and check for a message storm."""
         if self.now >= self._second + 1:
-            self._second, self._sent = self.now, self.network.frames
+            self._second = self.now
+            self._sent = self.network.frames
         elif self.network.frames - self._sent > self._storm:
             raise Violation("42", f"message storm: over {self._storm} frames in one second")
         super().post(process, across, frame)
@@ -183,7 +186,8 @@ class World(Stage):
         self.at(self.network.delay(*there), lambda: self._accept(link))
 
     def _accept(self, link: Link) -> None:
-        listener, dialler = link.listener.process, link.dialler.process
+        listener = link.listener.process
+        dialler = link.dialler.process
         back = (listener.cluster, dialler.cluster)
         if not listener.alive or self.network.blocked(back):
             if link.task:
@@ -213,7 +217,8 @@ class World(Stage):
             return
         self.say("established", dialler.name, link.listener.process.name)
         self.open(link.dialler, dialled=True)
-        missed, link.dialler.missed = link.dialler.missed, 0
+        missed = link.dialler.missed
+        link.dialler.missed = 0
         for _ in range(missed):
             self.arrive(link.dialler)
 
@@ -231,7 +236,8 @@ class World(Stage):
 
     def gone(self, pipe: Pipe) -> None:
         """Close a session and schedule a reconnect."""
-        process, link = pipe.process, pipe.link
+        process = pipe.process
+        link = pipe.link
         if pipe.number is None or not process.alive:
             return
         super().gone(pipe)

@@ -38,7 +38,8 @@ class HandshakeBudget:
         if cpu < LIMIT_FROM or address in self._exempt:
             return True
         if int(now) != self._second:
-            self._second, self._started = int(now), Counter()
+            self._second = int(now)
+            self._started = Counter()
         if self._started[address] >= PER_ADDRESS_PER_SECOND or self._started.total() >= PER_SECOND:
             return False
         self._started[address] += 1

@@ -11,7 +11,8 @@ from annotated_types import Interval
 from replicator.origins.quota import DEFAULT_QUOTA, Quota
 from replicator.transport.base import Refusal
 
-_BUSY_SECONDS, _FULL_SECONDS = 10.0, 30.0
+_BUSY_SECONDS = 10.0
+_FULL_SECONDS = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,8 @@ class LinkLimiter:
 
     def take(self, cluster: str) -> Refusal | None:
         """Reserve a link for ``cluster``, or return a rejection without reserving one."""
-        bounds, existing = self._bounds, self._links[cluster]
+        bounds = self._bounds
+        existing = self._links[cluster]
         if existing >= bounds.links_per_peer:
             message = f"{cluster} already has {existing} links, the maximum per cluster"
             cure = (

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-SHED_FROM, SHED_UNTIL = 85.0, 70.0
+SHED_FROM = 85.0
+SHED_UNTIL = 70.0
 FULL_QUEUES = 10_000
 _SMOOTHING_SECONDS = 5.0
-_CPU, _QUEUES = 60.0, 40.0
+_CPU = 60.0
+_QUEUES = 40.0
 
 
 class Load:
