@@ -79,15 +79,17 @@ class _Loader(_BASE):  # type: ignore[misc]  # the C loader is untyped
         """Resolve ``<<`` merge keys. Explicit keys win, then earlier merges."""
         own = [pair for pair in node.value if pair[0].tag != _MERGE]
         _reject_duplicates(key for key, _ in own)
-        for key, merged in node.value if len(own) < len(node.value) else ():
-            if key.tag == _MERGE:
-                for source in merged.value if isinstance(merged, yaml.SequenceNode) else [merged]:
-                    if not isinstance(source, yaml.MappingNode):
-                        raise yaml.MarkedYAMLError(
-                            None, None, "<< requires a mapping", key.start_mark
-                        )
-                    self.flatten_mapping(source)
-                    own += source.value
+        if len(own) < len(node.value):
+            for key, merged in node.value:
+                if key.tag == _MERGE:
+                    sources = merged.value if isinstance(merged, yaml.SequenceNode) else [merged]
+                    for source in sources:
+                        if not isinstance(source, yaml.MappingNode):
+                            raise yaml.MarkedYAMLError(
+                                None, None, "<< requires a mapping", key.start_mark
+                            )
+                        self.flatten_mapping(source)
+                        own += source.value
         first = {str(key.value): (key, value) for key, value in reversed(own)}
         node.value = list(reversed(first.values()))
 

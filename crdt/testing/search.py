@@ -352,10 +352,11 @@ class _Search(Generic[S]):
         run = _Pass(self.fast, apply, schedule, thorough=number < _THOROUGH)
         suspected = run.suspects(turns, _cuts(schedule, random, self.cuts))
         short = not any(isinstance(event, Do) for event in schedule.events[_SHORT:])
-        for law in deltas if planned and short else ():
-            mismatch = checked(self.fast, law, schedule)
-            if mismatch is not None and all(breach.law is not law for breach in suspected):
-                suspected.append(Breach(law, schedule, mismatch, self.fast))
+        if planned and short:
+            for law in deltas:
+                mismatch = checked(self.fast, law, schedule)
+                if mismatch is not None and all(breach.law is not law for breach in suspected):
+                    suspected.append(Breach(law, schedule, mismatch, self.fast))
         return suspected
 
     def confirmed(self, suspects: list[Breach[S]]) -> Iterator[Breach[S]]:

@@ -80,9 +80,10 @@ def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]
     yield _Function("`merge`", crdt.merge, ("mine", "theirs"))
     yield _Function("`view`", crdt.view, ("state",))
     yield _Function("`copy`", crdt.copy, ("state",))
-    for name, operation in crdt.operations.items() if operations else ():
-        values = (f"value{number + 1}" for number in range(len(operation.arguments)))
-        yield _Function(f"the operation {name!r}", operation.run, ("state", "at", *values))
+    if operations:
+        for name, operation in crdt.operations.items():
+            values = (f"value{number + 1}" for number in range(len(operation.arguments)))
+            yield _Function(f"the operation {name!r}", operation.run, ("state", "at", *values))
     optional = (
         _Function("`equal`", crdt.equal, ("a", "b")),
         _Function("`effect`", crdt.effect, ("state", "message")),

@@ -99,8 +99,9 @@ def _read_agents(first: Side, second: Side, agent: str) -> None:
     if first.is_agent and second.is_agent:
         agreed = {name for name, head in first.heads.items() if head == second.heads.get(name)}
     for side in (first, second):
-        for cluster in sorted(side.heads.keys() - agreed) if side.is_agent else ():
-            read_entries(side, connect(agent, side.name), cluster)
+        if side.is_agent:
+            for cluster in sorted(side.heads.keys() - agreed):
+                read_entries(side, connect(agent, side.name), cluster)
 
 
 def diff(

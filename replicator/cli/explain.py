@@ -208,13 +208,15 @@ def _show_connections(connections: CountedConnections, cluster: str) -> None:
 
 def _show_endpoints(document: ExplainResult, subject: str) -> None:
     whole = document["address"] is None
-    for sentence in document["told"] if whole else ():
-        say_wrapped(sentence)
-    for endpoint in () if whole else document["endpoints"]:
-        first, *rest = endpoint["told"]
-        say_wrapped(first)
-        for sentence in rest:
-            say_wrapped(f"  {sentence}")
+    if whole:
+        for sentence in document["told"]:
+            say_wrapped(sentence)
+    else:
+        for endpoint in document["endpoints"]:
+            first, *rest = endpoint["told"]
+            say_wrapped(first)
+            for sentence in rest:
+                say_wrapped(f"  {sentence}")
     for note in document["notes"]:
         say(f"Note: {note}.")
     if whole and document["endpoints"]:

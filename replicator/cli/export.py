@@ -59,8 +59,9 @@ def export(
     parts = (service or "").split("/", 2)
     chosen = selection(service and "/".join(parts[:2]), None)
     items = list(client.routed(chosen))
-    for warning in () if items else unknown_names(client, chosen):
-        warn(warning)
+    if not items:
+        for warning in unknown_names(client, chosen):
+            warn(warning)
     unrouted = {f"{row['namespace']}/{row['service']}" for row in items if row.get("unrouted")}
     for name in sorted(unrouted):
         warn(f"warning: an internal error prevents routing {name}; see `replicator doctor`")

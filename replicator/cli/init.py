@@ -415,12 +415,12 @@ def _print_result(folder: Path, result: InitResult) -> None:
 
 def _print_mode(folder: Path, result: InitResult) -> None:
     mode = result.advertise
-    for name in sorted(result.members) if mode else ():
-        if (current := mode_of(folder / name)) not in {mode, None}:
-            values = folder / name / "values.yaml"
-            say(
-                f"{name} still advertises {current}; to switch, set {SETTING} to {mode} in {values}"
-            )
+    if mode:
+        for name in sorted(result.members):
+            if (current := mode_of(folder / name)) not in {mode, None}:
+                values = folder / name / "values.yaml"
+                advice = f"to switch, set {SETTING} to {mode} in {values}"
+                say(f"{name} still advertises {current}; {advice}")
     if result.created and mode not in {None, Advertise.PODS}:
         say(f"{SETTING} is {mode}: the agents open a node port for each exported Service port")
         say(

@@ -204,8 +204,9 @@ class Companions:
                 yield companion
 
     def _routes_changed(self, keys: Collection[ServiceKey]) -> None:
-        for key in keys if self._index.owners else ():
-            self._attempt("switching the health Service", self._route_changed, key)
+        if self._index.owners:
+            for key in keys:
+                self._attempt("switching the health Service", self._route_changed, key)
 
     def _attempt(self, task: str, work: Callable[[ServiceKey], object], key: ServiceKey) -> object:
         return self._inventory.defects.attempt(task, key, partial(work, key))

@@ -51,15 +51,16 @@ def _pods_of(manifest: Manifest) -> tuple[dict[_Place, _Pods], Forwarded]:
     family = str(manifest.get("addressType"))
     counted = Counter[tuple[str, tuple[bool, bool, bool]]]()
     usable = list[tuple[str, str]]()
-    for address, entry in entries_of(manifest) if ports else ():
-        if isinstance(node := entry.get("nodeName"), str):
-            try:
-                ready, serving, terminating = read_conditions(entry.get("conditions"))
-            except Unusable:
-                continue
-            counted[node, (ready, serving, terminating)] += 1
-            if ready or (serving and terminating):
-                usable.append((address, node))
+    if ports:
+        for address, entry in entries_of(manifest):
+            if isinstance(node := entry.get("nodeName"), str):
+                try:
+                    ready, serving, terminating = read_conditions(entry.get("conditions"))
+                except Unusable:
+                    continue
+                counted[node, (ready, serving, terminating)] += 1
+                if ready or (serving and terminating):
+                    usable.append((address, node))
     pods_by_place: dict[_Place, _Pods] = {}
     for (node, (ready, serving, terminating)), count in counted.items():
         state = _State(ready, serving, not terminating)

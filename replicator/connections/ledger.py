@@ -216,7 +216,9 @@ class Ledger:
         for backend, since in state.since.items():
             (cluster, verdict) = closings[backend]
             port = backend.port
-            for closing in verdict.parts if isinstance(verdict, Closing) else ():
+            if not isinstance(verdict, Closing):
+                continue
+            for closing in verdict.parts:
                 permitted = cluster in probed and port.name not in skipped
                 target = Target(
                     namespace=view.key.namespace,

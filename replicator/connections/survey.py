@@ -171,12 +171,9 @@ class Survey:
 
     def _endpoints(self, path: Path, key: ServiceKey) -> Iterator[Sampled]:
         for endpoint in self._probes.targets.probeable(path.cluster, key):
-            for port in (
-                probed_numbers(endpoint.ports)
-                if endpoint.ready and endpoint.family == path.family
-                else ()
-            ):
-                yield Sampled((endpoint.address, port), key, endpoint.zone, endpoint.node)
+            if endpoint.ready and endpoint.family == path.family:
+                for port in probed_numbers(endpoint.ports):
+                    yield Sampled((endpoint.address, port), key, endpoint.zone, endpoint.node)
 
     def _is_probeable(self, path: Path, endpoint: Sampled) -> bool:
         return endpoint in self._endpoints(path, endpoint.service)

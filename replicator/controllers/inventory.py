@@ -230,8 +230,9 @@ class Inventory:
         """Update staleness; return the clusters whose services must be routed again."""
         clusters = filter(None, (self.source, self.target))
         if not self.listed and all(cluster.health().synced_or_overdue for cluster in clusters):
-            for key in () if self.target is None else self.target.owned_services():
-                self.defects.attempt("indexing slices", key, partial(self._index_slices, key))
+            if self.target is not None:
+                for key in self.target.owned_services():
+                    self.defects.attempt("indexing slices", key, partial(self._index_slices, key))
             self.staleness.acquaintance.presume(self.written_clusters())
             self.listed = self.lacks_custom_resources = True
         if self.lacks_custom_resources:

@@ -141,9 +141,10 @@ class ServiceView:
             by_cluster[name] = with_unmatched_members(by_cluster[name], published[name])
         incomplete = self.incomplete(slices)
         last_known: dict[str, list[Endpoint]] = {}
-        for own_slice in slices if incomplete else ():
-            if own_slice.cluster in incomplete:
-                last_known.setdefault(own_slice.cluster, []).extend(own_slice.published)
+        if incomplete:
+            for own_slice in slices:
+                if own_slice.cluster in incomplete:
+                    last_known.setdefault(own_slice.cluster, []).extend(own_slice.published)
         for cluster, kept in self._under_service_ports(output, last_known).items():
             by_cluster[cluster] = _completed(by_cluster.get(cluster, ()), kept)
         return {name: self._without_local_pods(name, by_cluster[name]) for name in by_cluster}

@@ -32,8 +32,9 @@ def without_masking_copies(route: Route) -> dict[str, Endpoints]:
     best: dict[_Socket, int] = {}
     for part in parts.values():
         for endpoint in part.endpoints:
-            for socket in _sockets(endpoint) if endpoint.address in shared else ():
-                best[socket] = max(_use(endpoint), best.get(socket, 0))
+            if endpoint.address in shared:
+                for socket in _sockets(endpoint):
+                    best[socket] = max(_use(endpoint), best.get(socket, 0))
 
     def listed(endpoint: Endpoint) -> Endpoint:
         masks = any(best.get(socket, 0) > _use(endpoint) for socket in _sockets(endpoint))

@@ -124,9 +124,10 @@ class FileView(RemoteView):
         origin = RemoteOrigin(name)
         origin.elements = OriginSet.restored(Version(1, len(entries)), 0, entries)
         origin.index = ServiceIndex(origin.elements, settings.allowed.of(name))
-        for key in origin.index.services() if settings.mcs or name != settings.cluster else ():
-            reasons = _omissions(key, origin.index, settings)
-            self.warnings += (f"{key} of {name}: {reason}" for reason in reasons)
+        if settings.mcs or name != settings.cluster:
+            for key in origin.index.services():
+                reasons = _omissions(key, origin.index, settings)
+                self.warnings += (f"{key} of {name}: {reason}" for reason in reasons)
         return origin
 
 

@@ -75,8 +75,9 @@ class Sender:
             result, rtt = await (self._preferred_outcome(probe, own, second) if trusted else own)
             self.monitor.record(probe, result, rtt, self._clock.monotonic())
         self.opinion.end_pair(probe, own.result()[0], second.result()[0], self._clock.monotonic())
-        for task in () if result is Result.ACCEPTED else (own, second):
-            self._disprove_outage(probe, probe.started, task.result())
+        if result is not Result.ACCEPTED:
+            for task in (own, second):
+                self._disprove_outage(probe, probe.started, task.result())
 
     async def _preferred_outcome(
         self, probe: Probe, own: asyncio.Task[_Outcome], second: asyncio.Task[_Outcome]

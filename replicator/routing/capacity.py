@@ -118,8 +118,10 @@ def kept_despite_loss(inputs: Inputs, serving: Serving) -> dict[str, KeptLossy]:
     clusters.
     """
     lossy = {name for name, condition in inputs.conditions.items() if condition.lossy}
+    if not lossy:
+        return {}
     kept: dict[str, KeptLossy] = {}
-    for counts in serving.values() if lossy else ():
+    for counts in serving.values():
         others = sorted(counts.keys() - lossy)
         congested = tuple(name for name in others if inputs.conditions.get(name, HEALTHY).congested)
         reason = KeptLossy(sum(counts[name] for name in others), sum(counts.values()), congested)

@@ -124,13 +124,14 @@ class NameClaims:
         twins = set(claims) - {holder}
         # A pod that starts while another terminates is its successor, and no twin.
         running = {cluster for cluster in eligible if listings[cluster].names[name]}
-        for other in running - {holder} if holder in running else ():
-            if other not in twins and self._confirms(holder, name, other):
-                twins.add(other)
-                self.unconfirmed.add((name, other))
-            is_open = other not in twins or (name, other) in self.unconfirmed
-            if is_open and self._confirms(other, name, holder):
-                self.unconfirmed.discard((name, other))
+        if holder in running:
+            for other in running - {holder}:
+                if other not in twins and self._confirms(holder, name, other):
+                    twins.add(other)
+                    self.unconfirmed.add((name, other))
+                is_open = other not in twins or (name, other) in self.unconfirmed
+                if is_open and self._confirms(other, name, holder):
+                    self.unconfirmed.discard((name, other))
         if twins:
             self.clashes[name] = [holder, *sorted(twins)]
         return holder

@@ -23,7 +23,9 @@ def served_uses(
     with_all_ports: set[str] = set()
     for endpoints in parts:
         for ports, own_family, is_ready in endpoints.census:
-            for family in ("", own_family) if is_ready == ready else ():
+            if is_ready != ready:
+                continue
+            for family in ("", own_family):
                 offered.add((family, None))
                 offered.update((family, (port.name, port.protocol)) for port in ports or ())
                 if ports is None:

@@ -472,11 +472,9 @@ class Explanations:
                     "addresses; they stay until guard.fresh_for has passed or you run "
                     f"`replicator release {held.cluster}`"
                 )
-        for manifest in () if target is None else target.owned(key):
-            if manifest["kind"] == "ServiceExport":
-                for condition in manifest.get("status", {}).get("conditions") or ():
-                    if condition["type"] == "Conflict" and condition["status"] == "True":
-                        yield f"the exports conflict: {condition['message']}"
+        if target is not None:
+            for manifest in target.owned(key):
+                yield from _export_conflicts(manifest)
         for origin, error in self.replica.receiving.kept_out().items():
             yield f"updates from {origin} are rejected: {error.message}"
 
@@ -563,6 +561,14 @@ def _state(endpoint: Endpoint) -> str:
     place = [f"pod {endpoint.pod}"] if endpoint.pod else []
     place += [f"zone {endpoint.zone}"] if endpoint.zone else []
     return ", ".join([state, *place])
+
+
+def _export_conflicts(manifest: Mapping[str, Any]) -> Iterator[str]:
+    if manifest["kind"] != "ServiceExport":
+        return
+    for condition in manifest.get("status", {}).get("conditions") or ():
+        if condition["type"] == "Conflict" and condition["status"] == "True":
+            yield f"the exports conflict: {condition['message']}"
 
 
 def _signature(origin: _Origin) -> str:

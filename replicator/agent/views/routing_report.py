@@ -497,18 +497,17 @@ class RoutingReport:
         unchecked = self.families.cannot_probe(cluster) if self.families else ()
         answers = path.state is Reachability.REACHABLE
         groups = defaultdict[tuple[str, bool], dict[VerdictScope, ServiceKey]](dict)
-        for scope, verdict in (
-            () if path.state is Reachability.UNREACHABLE else path.verdicts.items()
-        ):
-            if (key := scope.service) is None or only not in {None, key}:
-                continue
-            if key in unchecked and not verdict.unreachable:
-                continue
-            explained = scope.address and VerdictScope(service=key) in path.verdicts
-            # A verdict waits for a while for a deleted service, in case it is created again.
-            current = source.probeable(cluster, key) if verdict.unreachable else answers
-            if current and not explained:
-                groups[_service_state(scope, verdict), source.in_use(cluster, key)][scope] = key
+        if path.state is not Reachability.UNREACHABLE:
+            for scope, verdict in path.verdicts.items():
+                if (key := scope.service) is None or only not in {None, key}:
+                    continue
+                if key in unchecked and not verdict.unreachable:
+                    continue
+                explained = scope.address and VerdictScope(service=key) in path.verdicts
+                # A verdict waits for a while for a deleted service, in case it is created again.
+                current = source.probeable(cluster, key) if verdict.unreachable else answers
+                if current and not explained:
+                    groups[_service_state(scope, verdict), source.in_use(cluster, key)][scope] = key
         rows: list[FailingServices] = []
         for (state, in_use), scopes in sorted(groups.items()):
             keys = set(scopes.values())

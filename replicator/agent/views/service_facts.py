@@ -310,15 +310,18 @@ class FactReader:
         refusing = self.refusing.get(cluster, set())
         refused = dict[Use, int]()
         working = set[Use]()
-        for ports, family, ready in routed.census if refusing else ():
-            for port in (ports or ()) if ready else ():
-                name = (port.name, port.protocol)
-                number = port.port or 0
-                uses = ANY_USE, ("", name), (family, name)
-                if port.protocol == "TCP" and ServicePort(key, number, family) in refusing:
-                    refused |= dict.fromkeys(uses, number)
-                else:
-                    working.update(uses)
+        if refusing:
+            for ports, family, ready in routed.census:
+                if not ready:
+                    continue
+                for port in ports or ():
+                    name = (port.name, port.protocol)
+                    number = port.port or 0
+                    uses = ANY_USE, ("", name), (family, name)
+                    if port.protocol == "TCP" and ServicePort(key, number, family) in refusing:
+                        refused |= dict.fromkeys(uses, number)
+                    else:
+                        working.update(uses)
         return {use: number for use, number in refused.items() if use not in working}
 
 

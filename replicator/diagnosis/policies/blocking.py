@@ -93,8 +93,9 @@ class _Evaluator:
         self._matching = cache(pods.matching)
         self._ingress: dict[Pod, list[Rule]] = {}
         for policy in policies:
-            for pod in () if policy.ingress is None else pods.selected(policy.selects):
-                self._ingress.setdefault(pod, []).extend(policy.ingress or ())
+            if policy.ingress is not None:
+                for pod in pods.selected(policy.selects):
+                    self._ingress.setdefault(pod, []).extend(policy.ingress or ())
         self._served: dict[tuple[int, Port], dict[Pod | None, list[_Endpoint]]] = {}
         """The local endpoints by IP version and port, and then by pod."""
         for port in ports:
@@ -142,8 +143,9 @@ class _Evaluator:
         """Group the pods by the positions of the egress policies that select them."""
         selecting = defaultdict[Pod, list[int]](list)
         for number, policy in enumerate(self._policies):
-            for pod in () if policy.egress is None else self._pods.selected(policy.selects):
-                selecting[pod].append(number)
+            if policy.egress is not None:
+                for pod in self._pods.selected(policy.selects):
+                    selecting[pod].append(number)
         groups = defaultdict[tuple[int, ...], list[Pod]](list)
         for pod, numbers in selecting.items():
             if pod.name and not _is_agent(pod):

@@ -59,8 +59,9 @@ class IngressCheck:
         self._behind_node_ports = behind_node_ports
         self._isolating = defaultdict[Pod, list[Policy]](list)
         for policy in policies:
-            for pod in () if policy.ingress is None else pods.selected(policy.selects):
-                self._isolating[pod].append(policy)
+            if policy.ingress is not None:
+                for pod in pods.selected(policy.selects):
+                    self._isolating[pod].append(policy)
         self._addresses = defaultdict[_Source, list[Address]](list)
         for cluster, _, address in sorted(remote, key=lambda endpoint: endpoint.address):
             self._addresses[cluster, address[0]].append(address)

@@ -27,7 +27,9 @@ def other_kinds(get: Callable[[str], Json]) -> tuple[str, ...]:
     kind_names: set[str] = set()
     for group in get("/apis")["groups"]:
         kinds = set(_KINDS.get(group["name"], ()))
-        for version in group["versions"] if kinds else ():
+        if not kinds:
+            continue
+        for version in group["versions"]:
             try:
                 resources = get(f"/apis/{version['groupVersion']}")["resources"]
                 served = kinds.intersection(resource["name"] for resource in resources)
