@@ -13,7 +13,7 @@ from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
 from clusters.clock import Clock
-from clusters.model import Endpoint, ExportValidity, ServiceKey
+from clusters.model import Endpoint, ExportValidity, Manifest, ServiceKey
 from clusters.names import source_cluster_of
 from clusters.slices.observed import observe
 from clusters.slices.plan import MOST_PORT_SETS
@@ -563,7 +563,7 @@ def _state(endpoint: Endpoint) -> str:
     return ", ".join([state, *place])
 
 
-def _export_conflicts(manifest: Mapping[str, Any]) -> Iterator[str]:
+def _export_conflicts(manifest: Manifest) -> Iterator[str]:
     if manifest["kind"] != "ServiceExport":
         return
     for condition in manifest.get("status", {}).get("conditions") or ():
