@@ -141,6 +141,11 @@ class Fallback(TurnedOff):
     """
 
 
+def is_proxy_fallback(endpoint: Endpoint) -> bool:
+    """Whether kube-proxy uses ``endpoint`` once its Service has no ready one."""
+    return isinstance(endpoint, Fallback) or (endpoint.serving and endpoint.terminating)
+
+
 def turned_off(endpoint: Endpoint) -> Endpoint:
     """Return ``endpoint`` in a form that receives no traffic."""
     if not endpoint.ready and not endpoint.serving:

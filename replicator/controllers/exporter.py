@@ -215,8 +215,10 @@ class Exporter:
         began = self._clock.monotonic()
         with self._defects.guard("exporting", key, partial(self.reconcile, key)) as guard:
             self._reconcile(key)
-        if key in self._unreadable and (guard.error is None or key not in self._cluster.services()):
-            self._unreadable.remove(key)
+        if key in self._unreadable:
+            was_read = guard.error is None
+            if was_read or key not in self._cluster.services():
+                self._unreadable.remove(key)
             if self.synced.is_set():
                 self._state_unreadable(replace=True)
                 self._on_change()

@@ -258,7 +258,8 @@ class Inventory:
 
     def exists(self, key: ServiceKey) -> bool:
         """Whether a cluster may have a service, or clients can still use our objects for it."""
-        if not (self.listed and self.others.current) or self.others.exports(key):
+        has_full_view = self.listed and self.others.current
+        if not has_full_view or self.others.exports(key):
             return True
         # The slices of a global Service have no clients without that Service.
         if not all(map(is_joined, self.owned(key))):

@@ -28,13 +28,14 @@ def ready_addresses(manifest: Manifest) -> set[str]:
 
 def serving_addresses(manifest: Manifest) -> set[str]:
     """Return the addresses that kube-proxy may use: ready, fallback and terminating ones."""
-    return {
-        address
-        for address, entry in entries_of(manifest)
-        if not isinstance(state := entry.get("conditions"), dict)
-        or state.get("ready") is not False
-        or (state.get("terminating") and state.get("serving") is not False)
-    }
+    return {address for address, entry in entries_of(manifest) if _is_serving(entry)}
+
+
+def _is_serving(entry: Manifest) -> bool:
+    conditions = entry.get("conditions")
+    if not isinstance(conditions, dict) or conditions.get("ready") is not False:
+        return True  # An absent condition counts as true.
+    return bool(conditions.get("terminating")) and conditions.get("serving") is not False
 
 
 class OwnSlice:

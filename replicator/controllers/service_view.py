@@ -96,7 +96,8 @@ class ServiceView:
 
         During the initial sync, a peer that is not heard yet may have taken over the export.
         """
-        return self.deletable(exporter) and (self.current or exporter == self.cluster)
+        is_known = self.current or exporter == self.cluster
+        return is_known and self.deletable(exporter)
 
     @property
     def yields_import(self) -> bool:

@@ -103,9 +103,11 @@ def pod_cidr_warnings(view: ServiceView, inside: Callable[[str], bool] | None) -
 
     They are still used, because some CNIs ignore ``podCIDR``.
     """
+    if inside is None:
+        return
     addresses = [
         f"{address} of {cluster}"
-        for cluster in (sorted(view.remote) if inside else ())
+        for cluster in sorted(view.remote)
         for address in islice(filter(inside, map(_ADDRESS, view.remote[cluster])), _NAMED + 1)
     ]
     if addresses:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from operator import attrgetter
 
-from clusters.model import Endpoint, Endpoints, Fallback, TurnedOff, omitted
+from clusters.model import Endpoint, Endpoints, TurnedOff, is_proxy_fallback, omitted
 from replicator.routing.model import Route
 
 _ADDRESS = attrgetter("address")
@@ -51,7 +51,7 @@ def _use(endpoint: Endpoint) -> int:
     """Return 2 for a ready endpoint, 1 for one that kube-proxy falls back to, and else 0."""
     if endpoint.ready:
         return 2
-    return int(isinstance(endpoint, Fallback) or (endpoint.serving and endpoint.terminating))
+    return int(is_proxy_fallback(endpoint))
 
 
 def _sockets(endpoint: Endpoint) -> list[_Socket]:

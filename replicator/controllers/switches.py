@@ -10,7 +10,7 @@ from itertools import compress
 from operator import attrgetter
 from typing import NamedTuple
 
-from clusters.model import ChangeOp, Endpoint, Fallback, Manifest, SliceChange
+from clusters.model import ChangeOp, Endpoint, Manifest, SliceChange, is_proxy_fallback
 from clusters.names import is_joined, source_cluster_of
 from replicator.controllers.gap_guard import Audience, audience
 from replicator.controllers.own_slices import ready_addresses, serving_addresses
@@ -87,10 +87,6 @@ def _routed_uses(endpoints: Iterable[Endpoint], clients: Audience) -> set[_Use]:
     for endpoint in endpoints:
         if endpoint.ready:
             uses.add((clients, "ready", endpoint.address))
-        if (
-            endpoint.ready
-            or isinstance(endpoint, Fallback)
-            or (endpoint.serving and endpoint.terminating)
-        ):
+        if endpoint.ready or is_proxy_fallback(endpoint):
             uses.add((clients, "serving", endpoint.address))
     return uses

@@ -39,8 +39,9 @@ class UnknownExports:
         if not self.pending:
             return set()
         has_import_crd = any(
-            resource.name == "serviceimports" and (resource.served or not resource.synced)
+            resource.served or not resource.synced
             for resource in self._source.health().resources
+            if resource.name == "serviceimports"
         )
         return {
             key

@@ -36,22 +36,24 @@ def _would_serve(inputs: Inputs, cluster: str) -> bool:
     """Whether a cluster is healthy, and not only a standby."""
     policy = inputs.policy
     condition = inputs.conditions[cluster]
-    if condition.drained or condition.unreachable or condition.stale or not condition.weight:
+    is_turned_off = condition.drained or not condition.weight
+    is_failing = condition.unreachable or condition.stale
+    if is_turned_off or is_failing:
         return False
     if cluster == inputs.local:
         return policy.affinity is not Affinity.REMOTE
     if policy.affinity is Affinity.NONE:
         return policy.failover.permits(cluster)
     local = inputs.endpoints.get(inputs.local)
-    is_local = policy.affinity is Affinity.LOCAL and local is not None and local.ready
-    return not is_local and (
-        policy.failover == FailoverOrder() or policy.failover.order[:1] == (cluster,)
-    )
+    stays_local = policy.affinity is Affinity.LOCAL and local is not None and local.ready
+    is_first_choice = policy.failover == FailoverOrder() or policy.failover.order[:1] == (cluster,)
+    return is_first_choice and not stays_local
 
 
 def _ready_pods(view: ServiceView, output: Output, cluster: str) -> int:
     merged = view.imported.effective if view.imported else None
-    if output is Output.IMPORT and (merged is None or cluster not in merged.offers):
+    is_in_import = merged is not None and cluster in merged.offers
+    if output is Output.IMPORT and not is_in_import:
         return 0
     if cluster in view.unconfirmed or cluster in view.unheard:
         return 0

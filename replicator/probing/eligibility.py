@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf
 
 from replicator.probing.groups import Group
-from replicator.probing.levels import CLUSTER, PORT, ZONE
+from replicator.probing.levels import CLUSTER, ZONE
 from replicator.routing.source import ProbeTargets
 
 
@@ -47,7 +47,7 @@ class Eligibility:
 
         For a service, the answer applies to each of its endpoints.
         """
-        return self.may_mark_down(group) or (group.level is PORT and not group.ever_accepted)
+        return self.may_mark_down(group) or group.is_unverified_port
 
     def may_move_traffic(self, group: Group) -> bool:  # noqa: ARG002 - for the local cluster
         """Whether routing is allowed to avoid this failed cluster, zone, node, service or pod."""

@@ -203,7 +203,8 @@ class SecondOpinion:
         # If the leader cannot even try, the standby's failures are needed too.
         if own is Result.LOCAL_ERROR:
             self._lead = min(self._lead, 0)
-        if own is Result.LOCAL_ERROR or (second is Result.ACCEPTED and own is not second):
+        only_standby_connected = second is Result.ACCEPTED and own is not second
+        if own is Result.LOCAL_ERROR or only_standby_connected:
             self._won_at = now
             self._resting_until.pop(_keys(target)[0], None)
             for tally in self._tallies_of(target):

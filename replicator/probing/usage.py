@@ -60,4 +60,5 @@ class Usage:
         is when they already use the service's single pod here, and nothing else.
         """
         clusters = self._source.last_resorts(service.key)
-        return clusters > 1 or (clusters == 1 and (service.size > 1 or not service.in_use))
+        uses_its_only_pod = service.in_use and service.size <= 1
+        return clusters > 1 or (clusters == 1 and not uses_its_only_pod)

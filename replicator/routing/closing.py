@@ -133,12 +133,12 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
             for backend in backends_of(routed):
                 if backend.socket in in_use or condition.always_listed:
                     decided[backend] = Stay.IN_USE
-                elif backend.purpose not in served and not (
-                    may_switch and backend.purpose[:2] in served_ports
-                ):
-                    decided[backend] = Stay.NO_ALTERNATIVE
-                else:
+                    continue
+                other_family_serves = may_switch and backend.purpose[:2] in served_ports
+                if backend.purpose in served or other_family_serves:
                     decided[backend] = _for_protocol(rule, backend, routed)
+                else:
+                    decided[backend] = Stay.NO_ALTERNATIVE
     return by_cluster
 
 
@@ -151,7 +151,8 @@ def _may_switch_family(
     """
     if inputs.mixes_families or not inputs.families or endpoint.family in inputs.families:
         return False
-    return part.state is not State.ACTIVE or (isinstance(rule, Closing) and rule.outage)
+    has_outage = isinstance(rule, Closing) and rule.outage
+    return part.state is not State.ACTIVE or has_outage
 
 
 def _rule(

@@ -78,7 +78,8 @@ def clusters_with_members(
     if service is not None and service.backend and not wants_hostnames(service.annotations):
         return frozenset()  # Peers use the names under the backend, not these copies.
     named: Iterable[str] = ()
-    if (output is Output.IMPORT and headless_import) or names_remote_pods(local, output):
+    is_headless_import = output is Output.IMPORT and headless_import
+    if is_headless_import or names_remote_pods(local, output):
         named = endpoints
     elif output is Output.GLOBAL and service is not None and service.headless:
         named = endpoints.keys() & {cluster}

@@ -34,7 +34,8 @@ class Listing(NamedTuple):
 
     def yields(self, name: str) -> bool:
         """Whether a drain of the Service keeps this cluster from holding a name."""
-        return self.drained and not (self.pinned and name in self.names)
+        keeps_name = self.pinned and name in self.names
+        return self.drained and not keeps_name
 
 
 class _Wait(NamedTuple):

@@ -142,7 +142,7 @@ class Withdrawals:
         released = [
             withdrawal
             for withdrawal in self.held
-            if cluster in {None, withdrawal.cluster} and (key is None or key == withdrawal.key)
+            if cluster in {None, withdrawal.cluster} and key in {None, withdrawal.key}
         ]
         self._released.update((withdrawal.key, withdrawal.cluster) for withdrawal in released)
         return released

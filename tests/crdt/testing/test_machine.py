@@ -1,6 +1,6 @@
 """The state machine finds a bug of two steps, although later operations cover it.
 
-Its other behavior is tested with each option, and in ``test_check_laws.py``.
+Its other behaviour is tested with each option, and in ``test_check_laws.py``.
 """
 
 from dataclasses import replace

@@ -1,4 +1,4 @@
-// The HTTP/2 client of Node.js, with the arguments, behavior and output of clients.py.
+// The HTTP/2 client of Node.js, with the arguments, behaviour and output of clients.py.
 "use strict";
 
 const http2 = require("node:http2");

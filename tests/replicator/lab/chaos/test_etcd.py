@@ -1,6 +1,6 @@
 """Chaos runs against etcd, with fake JSON gateways in front of one shared store.
 
-``tests/e2e/test_etcd.py`` checks the same behavior on real members.
+``tests/e2e/test_etcd.py`` checks the same behaviour on real members.
 """
 
 from __future__ import annotations

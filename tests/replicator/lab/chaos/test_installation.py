@@ -1,6 +1,6 @@
 """Chaos runs against an installation, with in-memory clusters or a fake kubectl.
 
-``tests/install/test_chaos.py`` checks the same behavior on real clusters.
+``tests/install/test_chaos.py`` checks the same behaviour on real clusters.
 """
 
 from __future__ import annotations
