@@ -88,7 +88,7 @@ def local_condition(local: LocalService, output: Output, traffic: Traffic) -> Co
     if traffic == UNTOUCHED or not moves_local_clients(local, output):
         return HEALTHY
     drained = traffic.drained if output is Output.DISCOVERY else traffic.evacuated
-    weight = traffic.weight if output in {Output.DISCOVERY, Output.XDS} else FULL_WEIGHT
+    weight = traffic.weight if output.is_pulled else FULL_WEIGHT
     return Condition(
         drained=drained,
         drain_last=drained and traffic.last,

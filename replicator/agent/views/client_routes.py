@@ -8,8 +8,6 @@ from clusters.model import ServiceKey
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.routing.model import Output, Summary
 
-_REQUESTED = frozenset({Output.XDS, Output.DISCOVERY})
-
 
 def routes_with_clients(
     planner: ServicePlanner, waiting: Container[ServiceKey], key: ServiceKey
@@ -24,4 +22,4 @@ def routes_with_clients(
         if key in planner.foreign_imports:
             return {output: route for output, route in routes.items() if output != Output.IMPORT}
         return routes
-    return {output: route for output, route in routes.items() if output in _REQUESTED}
+    return {output: route for output, route in routes.items() if output.is_pulled}

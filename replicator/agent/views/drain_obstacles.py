@@ -16,7 +16,7 @@ def obstacle(
     imports: ImportPipeline, view: ServiceView, output: Output, cluster: str
 ) -> str | None:
     """Return what keeps the clients of one output on ``cluster`` whatever the route says."""
-    if output in {Output.XDS, Output.DISCOVERY}:
+    if output.is_pulled:
         return None
     if output is Output.GLOBAL and cluster == view.cluster and view.local.joined is not None:
         for remark in view.local.joined.remarks:
@@ -34,8 +34,7 @@ def obstacle(
 
 def is_shadowed(imports: ImportPipeline, key: ServiceKey, output: Output) -> bool:
     """Whether an output is only planned, so that its clients follow another controller."""
-    pulled = output in {Output.XDS, Output.DISCOVERY}
-    return not pulled and imports.shadow is not None and not imports.shadow.writes(key)
+    return not output.is_pulled and imports.shadow is not None and not imports.shadow.writes(key)
 
 
 def _unmanaged(

@@ -167,7 +167,7 @@ class FactReader:
         uses = uses_of(view, output)
         service = view.global_service(output)
         offers = [self._offer(view, output, preview, name) for name in self._clusters]
-        is_written = output not in {Output.XDS, Output.DISCOVERY}
+        is_written = not output.is_pulled
         barrier = next(self._barriers(view, output), None) if is_written else None
         write_fails = is_written and view.key in self.failing
         if barrier or write_fails:
