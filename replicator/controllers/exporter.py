@@ -215,10 +215,9 @@ class Exporter:
         began = self._clock.monotonic()
         with self._defects.guard("exporting", key, partial(self.reconcile, key)) as guard:
             self._reconcile(key)
-        if key in self._unreadable:
-            was_read = guard.error is None
-            if was_read or key not in self._cluster.services():
-                self._unreadable.remove(key)
+        was_read = guard.error is None
+        if key in self._unreadable and (was_read or key not in self._cluster.services()):
+            self._unreadable.remove(key)
             if self.synced.is_set():
                 self._state_unreadable(replace=True)
                 self._on_change()

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from clusters.defects import Defects
 from clusters.errors import ManifestError
 from clusters.model import Endpoint, ExportedService, LocalService, ServiceKey, Skipped
 from clusters.simulated import SimulatedCluster
@@ -107,6 +108,33 @@ async def test_an_unreadable_service_keeps_its_exported_endpoints(harness: Expor
     await harness.clock.settle()
     assert harness.exporter.changes == changes
     assert key in harness.own.stated_services
+
+
+@pytest.mark.defects
+async def test_a_service_that_stays_unreadable_signals_no_change() -> None:
+    harness = ExporterHarness()
+    key = min(harness.cluster.services())
+    harness.cluster.answers[key] = LocalService(key, defect=KeyError("bug"))
+    exporter = Exporter(
+        harness.cluster,
+        harness.own,
+        harness.queue,
+        harness.clock,
+        harness._changed,
+        dict([CLUSTER_INFO]),
+        advertiser=None,
+        defects=Defects(harness.clock),
+    )
+    task = asyncio.create_task(exporter.run())
+    await exporter.synced.wait()
+    calls = harness.calls
+    exporter.reconcile(key)
+    assert harness.calls == calls
+    del harness.cluster.answers[key]
+    exporter.reconcile(key)
+    assert harness.calls > calls
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
 
 
 async def test_skipped_objects_are_counted_by_reason(harness: ExporterHarness) -> None:
