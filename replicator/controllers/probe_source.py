@@ -39,6 +39,11 @@ class ProbeSource:
         """Whether the local endpoints come from a directory."""
         return self._inventory.settings.source_directory
 
+    @property
+    def lacks_imports(self) -> bool:
+        """Whether imported services are missing, because their resources cannot be listed."""
+        return self._inventory.lacks_custom_resources
+
     def remote_clusters(self) -> Collection[str]:
         """Return the remote clusters, including those known only from our own slices."""
         return self._inventory.remote_clusters()

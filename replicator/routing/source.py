@@ -55,6 +55,11 @@ class ProbeTargets(Protocol):
         """Whether the local endpoints come from a directory, so no NetworkPolicy guards them."""
         ...
 
+    @property
+    def lacks_imports(self) -> bool:
+        """Whether imported services are missing, because their resources cannot be listed."""
+        ...
+
     def in_use(self, cluster: str, key: ServiceKey) -> bool:
         """Whether clients of a service go to a cluster, or would if that cluster had no fault.
 

@@ -4,6 +4,8 @@ import shutil
 
 import pytest
 
+from clusters.model import ServiceKey
+from clusters.names import derived_name
 from testbed.virtual.api_server_harness import ApiServerHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.world.kubernetes import KubeProxy
@@ -134,3 +136,59 @@ async def test_a_new_agent_without_a_journal_tells_peers_if_nothing_was_exported
         break_webhook(agents, "ServiceExport ServiceImport")
         await agents.settle(15)
         assert await tells_peers(agents)
+
+
+async def import_ledger(agents):
+    for cluster in ("mesa", "tundra"):
+        agents.deploy(cluster, "ledger", annotations={}, export=True)
+    await agents.settle(30)
+
+
+async def restart_with_broken_webhook(agents, kinds, seconds):
+    await agents.stop("fjord")
+    shutil.rmtree(agents.folder / "fjord" / "state")
+    break_webhook(agents, kinds)
+    await agents.settle(seconds)
+
+
+def ledger_backends(agents):
+    name = derived_name(ServiceKey("shop", "ledger"))
+    proxy = KubeProxy(agents.stores["fjord"])
+    return {address for address, _ in proxy.backends(name, "IPv4", "http")}
+
+
+@pytest.mark.parametrize("seconds", [8, 700])
+@pytest.mark.parametrize("has_global_service", [False, True])
+@in_virtual_time
+async def test_dead_pods_of_an_import_stay_off_when_the_resource_is_served_again(
+    folder, seconds, has_global_service
+):
+    async with ApiServerHarness(folder) as agents:
+        if has_global_service:
+            agents.deploy_everywhere("cart")
+        await import_ledger(agents)
+        dead = agents.addresses("mesa", "ledger")[0]
+        working = agents.addresses("tundra", "ledger")[0]
+        agents.dropped.add(dead)
+        await agents.clock.sleep(60)
+        await restart_with_broken_webhook(agents, "ServiceImport", seconds)
+        agents.apis["fjord"].broken_kinds = {}
+        for _ in range(600):
+            await agents.clock.sleep(0.2)
+            assert ledger_backends(agents) == {working}
+        agents.dropped.clear()
+        await agents.until(lambda: ledger_backends(agents) == {dead, working}, 400)
+
+
+@in_virtual_time
+async def test_a_new_agent_still_leaves_a_dark_cluster_and_returns_to_it(folder):
+    async with ApiServerHarness(folder) as agents:
+        for cluster in ("mesa", "tundra"):
+            agents.deploy(cluster, "cart")
+        agents.deploy("fjord", "cart", pod=None)
+        await import_ledger(agents)
+        await restart_with_broken_webhook(agents, "ServiceImport", 30)
+        agents.dropped.add(pod(agents, "mesa"))
+        await agents.until(lambda: backends(agents, "fjord") == {pod(agents, "tundra")}, 10)
+        agents.dropped.clear()
+        await agents.until(lambda: pod(agents, "mesa") in backends(agents, "fjord"), 120)
