@@ -172,6 +172,10 @@ class Inventory:
             return True
         return self.source.local(key).joined is not None or bool(self.owned(key))
 
+    def is_import_frozen(self, key: ServiceKey) -> bool:
+        """Whether a service has an import that cannot be routed until its resources are listed."""
+        return self.lacks_custom_resources and not all(map(is_joined, self.owned(key)))
+
     def exports_of(self, view: ServiceView) -> Mapping[str, ExportedService]:
         """Return a service's remote exports by cluster."""
         if view.exports is None:

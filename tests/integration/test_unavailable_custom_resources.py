@@ -1,6 +1,7 @@
 """A custom resource that the API server cannot serve delays no other, and withdraws nothing."""
 
 import shutil
+from functools import partial
 
 import pytest
 
@@ -192,3 +193,35 @@ async def test_a_new_agent_still_leaves_a_dark_cluster_and_returns_to_it(folder)
         await agents.until(lambda: backends(agents, "fjord") == {pod(agents, "tundra")}, 10)
         agents.dropped.clear()
         await agents.until(lambda: pod(agents, "mesa") in backends(agents, "fjord"), 120)
+
+
+@KINDS
+@in_virtual_time
+async def test_a_drain_is_not_confirmed_while_imports_are_frozen(folder, kinds):
+    async with ApiServerHarness(folder) as agents:
+        await import_ledger(agents)
+        await restart_with_broken_webhook(agents, kinds, 30)
+        await agents.decide("mesa", "drain", "mesa", "drained")
+        await agents.clock.sleep(20)
+        drained = agents.addresses("mesa", "ledger")[0]
+        progress = partial(agents["fjord"].views.drains.progress, "mesa", "", 0)
+        assert drained in ledger_backends(agents)
+        assert not progress()["received"], progress()
+        assert "cannot list" in progress()["error"]
+        agents.apis["fjord"].broken_kinds = {}
+        await agents.clock.sleep(120)
+        assert drained not in ledger_backends(agents)
+        assert (progress()["received"], progress()["pending"]) == (True, 0)
+
+
+@KINDS
+@in_virtual_time
+async def test_explain_says_that_an_import_is_frozen_and_not_that_it_is_missing(
+    folder, capsys, kinds
+):
+    async with ApiServerHarness(folder, capsys=capsys) as agents:
+        await import_ledger(agents)
+        await restart_with_broken_webhook(agents, kinds, 30)
+        explanation = await agents.document("explain", "shop/ledger")
+        assert explanation["cause"] is None
+        assert "its imports keep their last endpoints" in explanation["warnings"][0]

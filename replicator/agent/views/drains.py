@@ -286,6 +286,9 @@ class DrainViews:
         if received and drain is not None and not drain.has_effect:
             received = False
             error = f"{drain.by} has ended the drain"
+        elif imports.inventory.lacks_custom_resources:
+            received = False
+            error = "its agent cannot list the ServiceExports or ServiceImports"
         return {
             "received": received,
             "pending": len(pending),

@@ -56,6 +56,10 @@ _MAX_ENDPOINTS = 100
 """Per cluster and response."""
 _MAX_ADDRESSES = 10
 """Per sentence."""
+_FROZEN_IMPORT = (
+    "The agent cannot list the ServiceExports or ServiceImports, so its imports keep their last "
+    "endpoints. Run `replicator doctor` for the error."
+)
 _PENDING = "the write is pending"
 _Origin = OwnOrigin | RemoteOrigin
 
@@ -159,6 +163,8 @@ class Explanations:
             notes = [*self._missing(key, address, removed), *notes]
         reader = self.facts()
         warnings = list(routes.warnings())
+        if self.local.imports.inventory.is_import_frozen(key):
+            warnings.insert(0, _FROZEN_IMPORT)
         warnings += (
             f"{problem}." for problem in manifest_problems(self.config, self.local.source, key)
         )

@@ -77,6 +77,8 @@ class FactReader:
         outputs = router.outputs(view)
         if not self._inventory.settings.mcs:
             outputs = outputs or (Output.DISCOVERY,)
+        elif not outputs and self._inventory.is_import_frozen(key):
+            return
         elif Output.GLOBAL not in outputs and (
             not outputs or view.local.joined or _typo(view.local)
         ):
