@@ -175,6 +175,7 @@ Code = Literal[
 
     # ## Configuration, files and CLI
     "bad_config",  # The configuration is invalid. Run `replicator config check`.
+    "reload_hangs",  # The disk of the configuration or the certificates [hangs](../concepts/failure-behaviour.md#hanging-disks-and-name-servers). Their last content stays in use.
     "restart_needed",  # Warning: the configuration file has a change that the agent does not [reload](../operations/configuration.md#reload-or-restart).
     "unmatched_setting",  # Warning: a setting names no known cluster, key or operator.
     "cannot_listen", "listen_failed",  # A listen address is in use or is not local.

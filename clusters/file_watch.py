@@ -1,7 +1,8 @@
 """Watches directories and wakes a reader when files change.
 
 A wake-up is only a hint: events can be lost, and a directory can be replaced. Every wait therefore
-has a timeout, and the caller compares the files with its cached state.
+has a timeout, and the caller compares the files with its cached state. Starting and stopping a
+watch can hang with the disk, so both happen in threads.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from threading import Lock, Thread
 
 from watchdog.events import (
     DirCreatedEvent,
@@ -33,6 +35,7 @@ from watchdog.observers import Observer
 from watchdog.observers.api import BaseObserver
 
 from clusters.clock import Clock
+from clusters.reread import Reread
 
 RESCAN_SECONDS = 5.0
 """The rescan interval when no event arrives."""
@@ -84,6 +87,13 @@ class FileWatch(FileSystemEventHandler):
         self._more = True
         self._watched: list[tuple[int, int] | None] = []
         self._observer: BaseObserver | None = None
+        self._observer_lock = Lock()
+        self._is_stopped = False
+        self._starts = 0
+        """How many observers have started. Changes between two of them caused no event."""
+        self._starts_reported = 0
+        self.follow = Reread("watch", self._follow, None)
+        """Start the watch, or restart it if a directory was replaced."""
 
     async def wait(self, within: float = RESCAN_SECONDS) -> Moves:
         """Wait for the next change, for at most ``within`` seconds."""
@@ -95,18 +105,25 @@ class FileWatch(FileSystemEventHandler):
         finally:
             timeout.cancel()
         self.follow()
-        moves = Moves(frozenset(self._placed), self._more)
+        starts = self._starts
+        is_unwatched = self._observer is None
+        has_gap = is_unwatched or starts != self._starts_reported
+        moves = Moves(frozenset(self._placed), self._more or has_gap)
         self._changed.clear()
-        self._placed, self._more = set(), self._observer is None
+        self._placed = set()
+        self._more = is_unwatched
+        self._starts_reported = starts
         return moves
 
-    def follow(self) -> None:
-        """Start the watch, or restart it if a directory was replaced."""
-        present = _inodes(self._directories)
-        if self._observer is not None and present == self._watched:
-            return
-        self._more = True
-        self.stop()
+    def _follow(self) -> None:
+        with self._observer_lock:
+            present = _inodes(self._directories)
+            is_current = self._observer is not None and present == self._watched
+            if not is_current and not self._is_stopped:
+                self._restart(present)
+
+    def _restart(self, present: list[tuple[int, int] | None]) -> None:
+        self._stop_observer()
         if None in present:
             return
         observer = Observer()
@@ -119,12 +136,25 @@ class FileWatch(FileSystemEventHandler):
         except OSError:  # The system's watch limit is reached.
             observer.stop()  # Release the watches that did start.
             return
-        self._observer, self._watched = observer, present
+        self._starts += 1
+        self._watched = present
+        self._observer = observer
 
     def stop(self) -> None:
-        if self._observer is not None:
-            self._observer.stop()
-            self._observer = None
+        """End the watch in the background, because its threads may hang on the disk."""
+
+        def stop_when_idle() -> None:
+            with self._observer_lock:
+                self._stop_observer()
+
+        self._is_stopped = True
+        Thread(target=stop_when_idle, name="watch", daemon=True).start()
+
+    def _stop_observer(self) -> None:
+        observer = self._observer
+        self._observer = None
+        if observer is not None:
+            observer.stop()
 
     def on_any_event(self, event: FileSystemEvent) -> None:
         """Forward an event from the observer thread to the event loop."""

@@ -51,7 +51,7 @@ jobs:
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16  # v6.5.0
         with: {go-version: stable, cache: false}
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476  # v3.0.0
-      - run: sudo apt-get update && sudo apt-get install --yes conntrack ipset iptables nftables
+      - run: sudo apt-get update && sudo apt-get install --yes conntrack bindfs ipset iptables nftables
       - run: sudo modprobe --all br_netfilter nf_conntrack
       - run: make .venv/.made
       - name: Run the tests that skip themselves without root

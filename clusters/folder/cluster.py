@@ -24,6 +24,10 @@ from clusters.model import LocalService, Manifest, ServiceKey, SliceChange
 from clusters.names import Reference
 from clusters.reading.catalog import ServiceCatalog, Touched
 from clusters.settings import ExportMode, NamespaceFilter
+from clusters.threads import Threads
+
+_WRITERS = min(32, (os.cpu_count() or 1) + 4)
+"""Writes mostly wait for fsync, but serializing their YAML needs the CPU."""
 
 
 class DirectoryCluster:
@@ -62,8 +66,14 @@ class DirectoryCluster:
             self._source = Folder(source, catalog(), clock, self._touched_local)
         if target is not None:
             self._files = OwnFiles(target)
+            self._writers = Threads("write", clock, _WRITERS)
             self._target = Folder(
-                target, catalog(), clock, self._touched_owned, belongs=self._files.belongs
+                target,
+                catalog(),
+                clock,
+                self._touched_owned,
+                belongs=self._files.belongs,
+                writers=self._writers,
             )
 
     async def run(self, local: KeySink, owned: KeySink, usable: NamespaceSink = discard) -> None:
@@ -75,7 +85,7 @@ class DirectoryCluster:
                 group.create_task(self._source.follow())
             if self._target is not None:
                 if not self._shared:
-                    await asyncio.to_thread(self._files.sweep)
+                    await self._writers.run(self._files.sweep)
                 group.create_task(self._target.follow())
 
     def _touched_local(self, touched: Touched) -> None:
@@ -164,5 +174,5 @@ class DirectoryCluster:
             raise WriteError(message, cure="set target.path", retryable=False)
         path = self._files.path_of(change)
         known = self._target.managed_signature(path)
-        found = await asyncio.to_thread(self._files.apply_change, change, path, known)
+        found = await self._writers.run(self._files.apply_change, change, path, known)
         await self._target.take(path, found)

@@ -38,16 +38,13 @@ from clusters.folder.walk import Walk, duplicate_error, stat_files, walk_below
 from clusters.model import Manifest, ServiceKey
 from clusters.names import Reference
 from clusters.reading.catalog import ServiceCatalog, Touched
+from clusters.threads import Threads, hang_of
 
 _log = structlog.get_logger()
 
 QUIET_SECONDS = 0.1
 """The time a file must stay unchanged before it is loaded."""
 
-_MAX_INLINE_FILES = 8
-"""Up to this many files are checked inline, which is cheaper than using a thread."""
-_MAX_INLINE_BYTES = 4096
-"""Those files are also read inline, if they have at most this size."""
 _MAX_PROBLEMS = 20
 """The maximum number of problems in one health report."""
 
@@ -86,11 +83,13 @@ class Folder:
         announce: Callable[[Touched], None],
         *,
         belongs: Belongs | None = None,
+        writers: Threads | None = None,
     ) -> None:
         """``announce`` is called after every catalog change.
 
         Set ``belongs`` for a target directory. Unmanaged files are then ignored, a corrupt file
-        counts as deleted, and a missing directory is created.
+        counts as deleted, and a missing directory is created. A hang of its ``writers`` is reported
+        like one of a scan.
         """
         self.root = root
         self.catalog = catalog
@@ -116,6 +115,8 @@ class Folder:
         """The current problems that have already been logged."""
         self._last_event: float | None = None
         self._lock = asyncio.Lock()
+        self._reader = Threads("scan", clock)
+        self._writers = writers
 
     # ---- health --------------------------------------------------------------------------------
 
@@ -139,6 +140,9 @@ class Folder:
         return bool(self._unreadable) or any(not (f.was_valid or f.objects) for f in failed)
 
     def _problems(self) -> Iterator[str]:
+        writes_hang = self._writers is not None and self._writers.hangs
+        if self._reader.hangs or writes_hang:
+            yield f"{hang_of(f'the directory {self.root}')}; check its disk"
         if self._missing is not None:
             yield self._missing
         yield from self._unreadable.values()
@@ -226,13 +230,11 @@ class Folder:
     async def _find(self, placed: frozenset[Path], *, full: bool) -> Walk:
         """Stat every file if ``full``, otherwise only the ``placed`` files."""
         if full:
-            walk = await asyncio.to_thread(self._walk)
+            walk = await self._reader.run(self._walk)
             self._unreadable = walk.unreadable
             self.ignored = sorted(walk.ignored)
             return walk
-        if len(placed) > _MAX_INLINE_FILES:
-            return await asyncio.to_thread(stat_files, placed, self.root)
-        return stat_files(placed, self.root)
+        return await self._reader.run(stat_files, placed, self.root)
 
     async def _scan(self, placed: frozenset[Path], *, full: bool) -> bool:
         """Load the ``placed`` files and, if ``full``, all other changes that have settled.
@@ -242,7 +244,6 @@ class Folder:
         async with self._lock:
             walk = await self._find(placed, full=full)
             now, settled = self._clock.monotonic(), True
-            few = not full and len(placed) <= _MAX_INLINE_FILES
             gone: list[Path] = []
             for path in sorted({*self._files, *walk.found} if full else walk.found):
                 file = self._files.setdefault(path, _File())
@@ -259,8 +260,7 @@ class Folder:
                     gone.append(path)
                 else:
                     file.seen = seen
-                    inline = few and seen.size <= _MAX_INLINE_BYTES
-                    settled = await self._load(path, file, inline=inline) and settled
+                    settled = await self._load(path, file) and settled
             for path in gone:  # Delete last, so that a rename never removes objects.
                 self._replace_objects(path, self._files.pop(path), {})
             self._log_new_problems()
@@ -271,7 +271,7 @@ class Folder:
                 if self.uid and self._uid_lost:
                     # Restore it only after changes settle, so that `rm -r` can finish.
                     self._uid_lost = False
-                    await asyncio.to_thread(keep_uid, self.root, self.uid)
+                    await self._reader.run(keep_uid, self.root, self.uid)
             return settled
 
     def _log_new_problems(self) -> None:
@@ -283,10 +283,10 @@ class Folder:
 
     # ---- loading -------------------------------------------------------------------------------
 
-    async def _load(self, path: Path, file: _File, *, inline: bool) -> bool:
+    async def _load(self, path: Path, file: _File) -> bool:
         """Load one file. Return False if it changed after the scan."""
         reading = partial(read_manifests, path, file.digest, strict=self._belongs is None)
-        read = reading() if inline else await asyncio.to_thread(reading)
+        read = await self._reader.run(reading)
         if read.outcome is ReadOutcome.ABSENT or read.signature not in {None, file.seen}:
             return False
         self._apply_read(path, file, read)

@@ -3,7 +3,8 @@
 A refresh runs at most every 60 s, and immediately after a 401. It always reloads the token file,
 reloads the kubeconfig and certificates if they changed, and runs the credential plugin if its
 credential is expiring or was rejected. If a refresh fails, the previous credentials stay in use
-unless the server rejected them.
+unless the server rejected them. They also stay in use while a refresh hangs, on a disk or in the
+plugin. Only one refresh runs at a time, and it outlasts the request that began it.
 
 Strict X.509 validation is disabled on every Python version, because older cluster CAs fail it.
 """
@@ -14,12 +15,13 @@ import asyncio
 import hashlib
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 import structlog
 
-from clusters.clock import Clock
+from clusters.clock import Clock, Deadline
 from clusters.errors import ClusterError
 from clusters.kubernetes.connection_settings import (
     ConnectionSettings,
@@ -37,12 +39,18 @@ from clusters.kubernetes.kubeconfig import (
     Access,
     ExecPlugin,
     KubeconfigError,
+    import_library,
     read_kubeconfig,
     read_service_account,
 )
+from clusters.threads import GIVE_UP_SECONDS, HANG_SECONDS, hang_of, ignore_error, result_of
 
 REFRESH_SECONDS = 60.0
+_FRESH_SECONDS = 0.25
+"""How long requests wait for a refresh before they use the previous credentials."""
 _EXPIRY_NS = 60_000_000_000
+_SOURCES = "the kubeconfig, the service account's files or the credential plugin"
+_HANG_CURE = "check the disk of those files, and run any plugin manually as the agent's user"
 _log = structlog.get_logger()
 
 ReadAccess = Callable[[], Awaitable[Access]]
@@ -56,7 +64,8 @@ class ApiConnection:
         self._read = read
         self._clock = clock
         self._environ = environ
-        self._lock = asyncio.Lock()
+        self._refresh: asyncio.Task[ConnectionSettings] | None = None
+        self._refresh_began = 0.0
         self._known: tuple[Access, ConnectionSettings] | None = None
         self._digest = b""
         self._credential: PluginCredential | None = None
@@ -74,40 +83,66 @@ class ApiConnection:
         service_account: Path | None = None,
     ) -> ApiConnection:
         """Use the kubeconfig at ``path``, or the pod's service account if ``path`` is None."""
+        if path is not None:
+            import_library()  # Now, so that it does not count as a hang of the file.
 
         async def read() -> Access:
             if path is None:
-                return read_service_account(environ, service_account)
+                return await asyncio.to_thread(read_service_account, environ, service_account)
             return await read_kubeconfig(path, context)
 
         return cls(read, clock=clock, environ=environ)
 
     async def check(self) -> None:
         """Read the configuration once; raises :class:`KubeconfigError` when it is unusable."""
-        async with self._lock:
-            await self._read_if_changed()
+        try:
+            async with Deadline(self._clock, self._clock.monotonic() + GIVE_UP_SECONDS):
+                await self._read_if_changed()
+        except TimeoutError as error:
+            message = hang_of("the kubeconfig or the service account's directory")
+            raise KubeconfigError(message, cure="check its disk") from error
 
     async def route(self) -> ConnectionSettings:
-        async with self._lock:
-            now = self._clock.monotonic()
-            if self._route is not None and now < self._fresh_until:
-                return self._route
-            try:
-                self._route = await self._current()
-            except ClusterError as error:
-                if self._route is None:
-                    raise
-                _log.warning("api_credentials_kept", code=error.code, detail=str(error))
-            self._fresh_until = now + REFRESH_SECONDS
+        now = self._clock.monotonic()
+        if self._route is not None and now < self._fresh_until:
             return self._route
+        refresh = self._refresh or self._start_refresh()
+        waited = now - self._refresh_began
+        if self._route is not None and waited < _FRESH_SECONDS:
+            with suppress(TimeoutError):
+                async with Deadline(self._clock, self._refresh_began + _FRESH_SECONDS):
+                    return await result_of(refresh)
+        if self._route is not None:
+            return self._route
+        if waited >= HANG_SECONDS:  # The request's own timeout would blame the network.
+            raise CredentialsError(hang_of(_SOURCES), cure=_HANG_CURE)
+        return await result_of(refresh)
 
     async def renew(self, refused: ConnectionSettings) -> ConnectionSettings:
-        async with self._lock:
-            if self._route is None or self._route is refused:
-                self._route = self._credential = None
-                self._route = await self._current()
-                self._fresh_until = self._clock.monotonic() + REFRESH_SECONDS
-            return self._route
+        if self._route is refused:
+            self._route = self._credential = None
+        return await self.route()
+
+    def _start_refresh(self) -> asyncio.Task[ConnectionSettings]:
+        self._refresh_began = self._clock.monotonic()
+        self._refresh = asyncio.create_task(self._refreshed())
+        self._refresh.add_done_callback(ignore_error)
+        return self._refresh
+
+    async def _refreshed(self) -> ConnectionSettings:
+        """Reload the settings, and keep the previous ones after an error."""
+        warning = self._clock.call_later(HANG_SECONDS, _log_hang)
+        try:
+            self._route = await self._current()
+        except ClusterError as error:
+            if self._route is None:
+                raise
+            _log.warning("api_credentials_kept", code=error.code, detail=str(error))
+        finally:
+            warning.cancel()
+            self._refresh = None
+        self._fresh_until = self._refresh_began + REFRESH_SECONDS
+        return self._route
 
     def _expires(self, credential: PluginCredential) -> bool:
         moment = credential.expires_ns
@@ -118,19 +153,23 @@ class ApiConnection:
         if access.plugin is not None:
             return await self._with_plugin(base, access, access.plugin)
         if access.token_file is not None:
-            return _with_token(base, read_token(access.token_file))
+            return _with_token(base, await asyncio.to_thread(read_token, access.token_file))
         return base
 
     async def _read_if_changed(self) -> tuple[Access, ConnectionSettings]:
         """Return the static connection settings, rebuilding them if a source file changed."""
         known = self._known
-        if known is None or known[0].volatile or _digest(known[0]) != self._digest:
-            access = await self._read()
-            known = access, self._build(access)
-            self._known = known
-            self._digest = _digest(access)
-            self._credential = None
-        return known
+        if known is not None and not await self._has_changed(known[0]):
+            return known
+        access = await self._read()
+        settings = await asyncio.to_thread(self._build, access)
+        self._digest = await asyncio.to_thread(_digest, access)
+        self._known = access, settings
+        self._credential = None
+        return self._known
+
+    async def _has_changed(self, access: Access) -> bool:
+        return access.volatile or await asyncio.to_thread(_digest, access) != self._digest
 
     def _build(self, access: Access) -> ConnectionSettings:
         proxy = proxy_for(access.server, access.proxy_url, self._environ)
@@ -163,8 +202,12 @@ class ApiConnection:
             self._credential = credential
         route = base if credential.token is None else _with_token(base, credential.token)
         if credential.certificate is not None and base.tls is not None:
-            route = replace(route, tls=_context(access, credential))
+            route = replace(route, tls=await asyncio.to_thread(_context, access, credential))
         return route
+
+
+def _log_hang() -> None:
+    _log.warning("api_credentials_hang", detail=f"{hang_of(_SOURCES)}; {_HANG_CURE}")
 
 
 def _with_token(route: ConnectionSettings, token: str) -> ConnectionSettings:

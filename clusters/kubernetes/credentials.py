@@ -13,6 +13,7 @@ import asyncio
 import base64
 import json
 import os
+import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -72,7 +73,7 @@ async def run_plugin(
     """Run a credential plugin. Raises :class:`CredentialsError` on failure or invalid output."""
     spec: dict[str, Any] = {"interactive": False}
     if plugin.wants_cluster:
-        spec["cluster"] = _cluster_info(access)
+        spec["cluster"] = await asyncio.to_thread(_cluster_info, access)
     info = {"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec}
     env = {**environ, **plugin.env, "KUBERNETES_EXEC_INFO": json.dumps(info, default=str)}
     code, output, errors = await _run(plugin.command, env, clock)
@@ -90,23 +91,31 @@ async def run_plugin(
 async def _run(
     command: tuple[str, ...], env: Mapping[str, str], clock: Clock
 ) -> tuple[int, bytes, bytes]:
-    pipe, none = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL
+    """Run a command from threads: asyncio would start it in the event loop, which can hang."""
     try:
-        process = await asyncio.create_subprocess_exec(
-            *command, stdin=none, stdout=pipe, stderr=pipe, env=dict(env)
-        )
+        process = await asyncio.to_thread(_start, command, env)
     except (OSError, ValueError) as error:
         raise _failed(command, f"cannot be started: {type(error).__name__}") from error
     try:
         async with Deadline(clock, clock.monotonic() + _PLUGIN_SECONDS):
-            output, errors = await process.communicate()
-    except TimeoutError as error:
+            output, errors = await asyncio.to_thread(_output_of, process)
+    except (TimeoutError, subprocess.TimeoutExpired) as error:
         raise _failed(command, f"timed out after {_PLUGIN_SECONDS:.0f} s") from error
     finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-    return process.returncode or 0, output, errors
+        process.kill()
+    return process.returncode, output, errors
+
+
+def _start(command: tuple[str, ...], env: Mapping[str, str]) -> subprocess.Popen[bytes]:
+    return subprocess.Popen(  # noqa: S603 - the command of the user's kubeconfig, without a shell
+        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=env
+    )
+
+
+def _output_of(process: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
+    """Wait for the output. The timeout frees the thread if a plugin's child keeps the pipes."""
+    with process:
+        return process.communicate(timeout=_PLUGIN_SECONDS)
 
 
 def _failed(plugin: ExecPlugin | tuple[str, ...], reason: str) -> CredentialsError:

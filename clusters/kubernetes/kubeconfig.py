@@ -10,7 +10,9 @@ Invalid files raise :class:`KubeconfigError` with a suggested fix.
 
 from __future__ import annotations
 
+import asyncio
 import base64
+import importlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -22,6 +24,7 @@ import yaml
 from clusters.errors import ClusterError
 from clusters.kubernetes.connection_settings import Material, hide_tokens
 from clusters.problem import Code
+from clusters.threads import use_daemon_threads
 
 _CURE = "check the kubeconfig with `kubectl --kubeconfig FILE config view`"
 _AS_CURE = (
@@ -91,10 +94,21 @@ class _LoadedSettings:
         self.api_key: dict[str, str] = {}
 
 
+def import_library() -> None:
+    """Import the library that :func:`read_kubeconfig` needs, which takes seconds."""
+    importlib.import_module("kubernetes_asyncio.config")
+
+
 async def read_kubeconfig(path: str, context: str | None) -> Access:
     """Read and merge the kubeconfigs in ``path``. ``context`` defaults to current-context."""
+    # The library reads files in its coroutines, so it gets a thread with its own event loop.
+    return await asyncio.to_thread(lambda: asyncio.run(_read_kubeconfig(path, context)))
+
+
+async def _read_kubeconfig(path: str, context: str | None) -> Access:
     from kubernetes_asyncio.config import ConfigException, kube_config  # noqa: PLC0415 - slow to import
 
+    use_daemon_threads()  # An auth provider may look up its issuer.
     library: Any = kube_config
     found = _LoadedSettings()
     try:

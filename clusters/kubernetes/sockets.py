@@ -25,6 +25,7 @@ import aiohttp
 from aiohttp.connector import Connection
 
 from clusters.clock import Clock, give_way
+from clusters.lookups import FallbackResolver
 
 DEAD_SECONDS = 7
 _IDLE_SECONDS, _PROBE_SECONDS = 2, 1
@@ -77,7 +78,7 @@ class ApiConnector(aiohttp.TCPConnector):
     """A connection pool that uses :class:`ApiSockets`. The work queue limits its size."""
 
     def __init__(self, sockets: ApiSockets) -> None:
-        super().__init__(socket_factory=sockets.create, limit=0)
+        super().__init__(socket_factory=sockets.create, limit=0, resolver=FallbackResolver())
         self._api_sockets = sockets
         self._used: WeakSet[object] = WeakSet()
         self._retired: WeakSet[object] = WeakSet()

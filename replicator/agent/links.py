@@ -11,10 +11,12 @@ import asyncio
 import random
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
+from urllib.parse import urlsplit
 
 import structlog
 
 from clusters.clock import Clock, give_way, race
+from clusters.lookups import lookup_seconds
 from clusters.pacer import Pacer
 from replicator.agent.redial import REDIAL_SECONDS, Redial
 from replicator.agent.storage.recorder import Recorder
@@ -31,9 +33,11 @@ from replicator.transport.base import (
     ForeignServerError,
     Link,
     LinkClosed,
+    NameLookupError,
     PeerRefusedError,
     Refusal,
 )
+from replicator.transport.dial_errors import CURE_NAME_SERVERS
 from replicator.transport.listener import supervise
 from replicator.transport.log_limiter import LogRateLimiter
 from replicator.transport.overload.cpu_shares import CpuShares
@@ -47,6 +51,7 @@ Live changes are small, so those that queued behind a snapshot are read in a sin
 _MIN_FRAME_BYTES = 512
 """Smaller frames count as this size, because each may need a signature check."""
 _REVIEW_SECONDS = 2.0
+_SLOW_LOOKUP_SECONDS = 1.0
 CERTIFICATES_SECONDS = 60.0
 """Interval between revalidations of connected peers' certificates."""
 MOST_TOLD = 20
@@ -67,6 +72,16 @@ class PeerStatus:
     """Whether an outbound link is open."""
     rest_until: float = 0.0
     """Earliest time of the next dial."""
+
+    def obstacle(self) -> ReplicatorError | None:
+        """Return why there is no link: a rejection, a lookup that hangs, or the last error."""
+        host = urlsplit(self.peer.url).hostname or ""
+        if self.state == "refused" or lookup_seconds(host) < _SLOW_LOOKUP_SECONDS:
+            return self.error
+        message = f"the DNS lookup of {host} has been waiting for over {_SLOW_LOOKUP_SECONDS:.0f} s"
+        if self.error is not None and not isinstance(self.error, NameLookupError):
+            message += f"; before that, {self.error.message}"
+        return NameLookupError(message, cure=CURE_NAME_SERVERS)
 
 
 @dataclass(slots=True)

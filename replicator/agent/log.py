@@ -1,16 +1,23 @@
-"""The agent's log: JSON lines on standard error. A failing log never stops the agent."""
+"""The agent's log: JSON lines on standard error. A log that fails or hangs stops no agent."""
 
 from __future__ import annotations
 
+import atexit
 import json
 import logging
 import os
 import select
+import stat
+from contextlib import suppress
 from datetime import UTC, datetime
+from queue import Full, Queue
+from threading import Event, Thread
 from typing import TextIO, cast
 
 _STDERR = 2
 _WAIT_SECONDS = 0.1
+_QUEUED_LINES = 1000
+_EXIT_SECONDS = 1.0
 
 
 class LossyStream:
@@ -38,6 +45,10 @@ class LossyStream:
     def flush(self) -> None:
         """Do nothing: the stream has no buffer."""
 
+    def count_lost(self, lines: int) -> None:
+        """Add lines that were dropped elsewhere to the next report."""
+        self._dropped += lines
+
     def _loss_report(self) -> str:
         report = {
             "count": self._dropped,
@@ -57,11 +68,68 @@ class LossyStream:
             self._mid_line = bool(data)
 
 
+class FileStream:
+    """Writes lines from a thread, because ``select`` does not tell that a file's disk hangs.
+
+    A line is normally written on return. While the disk is slow, lines wait in a bounded queue.
+    """
+
+    def __init__(self, stream: LossyStream) -> None:
+        self._stream = stream
+        self._lines: Queue[tuple[str, int, Event]] = Queue(_QUEUED_LINES)
+        """Each line, how many were dropped before it, and whether it has been written."""
+        self._dropped = 0
+        self._last_written = Event()
+        self._last_written.set()
+        self._thread = Thread(target=self._write_queued, name="log", daemon=True)
+
+    def write(self, line: str) -> None:
+        """Queue one line, and wait briefly for it unless an earlier one is overdue."""
+        if self._thread.ident is None:  # Not earlier, because `keep_trimmed` precedes all threads.
+            with suppress(RuntimeError):  # Another thread has just started it.
+                self._thread.start()
+        is_keeping_up = self._last_written.is_set()
+        written = Event()
+        try:
+            self._lines.put_nowait((line, self._dropped, written))
+        except Full:
+            self._dropped += 1
+            return
+        self._dropped = 0
+        self._last_written = written
+        if is_keeping_up:
+            written.wait(_WAIT_SECONDS)
+
+    def flush(self) -> None:
+        """Do nothing: the logger calls this after each line, and must not wait."""
+
+    def finish(self) -> None:
+        """Wait briefly for the queued lines."""
+        self._last_written.wait(_EXIT_SECONDS)
+
+    def _write_queued(self) -> None:
+        while True:
+            line, dropped, written = self._lines.get()
+            self._stream.count_lost(dropped)
+            self._stream.write(line)
+            written.set()
+
+
+def _stream_to(descriptor: int) -> LossyStream | FileStream:
+    stream = LossyStream(descriptor)
+    with suppress(OSError):  # The descriptor may be closed.
+        if stat.S_ISREG(os.fstat(descriptor).st_mode):
+            file_stream = FileStream(stream)
+            atexit.register(file_stream.finish)
+            return file_stream
+    return stream
+
+
 def log_to_stderr() -> None:
     """Send the agent's log, and warnings from libraries, to standard error."""
     import structlog  # noqa: PLC0415 - keeps other commands quick to start
 
-    stream = cast("TextIO", LossyStream(_STDERR))
+    stream = cast("TextIO", _stream_to(_STDERR))
     logging.basicConfig(stream=stream, format="%(message)s")
     structlog.configure(
         processors=[

@@ -13,8 +13,9 @@ from collections.abc import Callable
 import structlog
 
 from clusters.clock import Clock
-from clusters.problem import Problem
+from clusters.threads import HANG_SECONDS
 from crdt import Change
+from replicator.agent.storage.database import hanging
 from replicator.agent.storage.journal import Journal
 from replicator.agent.storage.journal import OwnBatch as StoredBatch
 from replicator.errors import JournalError
@@ -23,7 +24,6 @@ from replicator.replication.loop import Loop
 
 _RETRY_SECONDS = 1.0
 _ALLOWED_SECONDS = 0.05
-_HUNG_SECONDS = 5.0
 _log = structlog.get_logger()
 
 
@@ -63,16 +63,13 @@ class Publisher:
         if self._storing_since is None:
             return None
         seconds = self._clock.monotonic() - self._storing_since
-        return seconds if self.failing is not None or seconds >= _HUNG_SECONDS else None
+        return seconds if self.failing is not None or seconds >= HANG_SECONDS else None
 
-    def problems(self) -> list[Problem]:
-        """Report a journal that keeps local changes from being published."""
-        if self.failing is not None:
-            return [Problem("journal_failing", self.failing.message, self.failing.cure)]
-        if self.blocked_seconds() is None:
-            return []
-        message = f"a journal write has been running for over {_HUNG_SECONDS:.0f} s"
-        return [Problem("journal_failing", message, "check the disk of the state directory")]
+    def obstacle(self) -> JournalError | None:
+        """Return the error or the hang that keeps local changes from being published."""
+        if self.failing is None and self.blocked_seconds() is not None:
+            return hanging(self._journal.folder)
+        return self.failing
 
     def wake(self) -> None:
         """Make the task check for changes to publish."""

@@ -2,20 +2,21 @@
 
 On shutdown the agent becomes unready, stops taking work, persists pending changes, closes its links
 and finally closes the journal. It publishes no removals, because the cluster's endpoints still
-exist.
+exist. A slow disk gets all its final writes, but the agent does not wait for one that hangs.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Awaitable
 from functools import partial
 
 import structlog
 
 from replicator.agent.build import Parts
 from replicator.agent.local_cluster import Works
-from replicator.agent.storage.journal import OwnBatch
+from replicator.agent.storage.journal import Journal, OwnBatch
 from replicator.api.listeners import HealthServer
 from replicator.errors import JournalError
 from replicator.origins.own_origin import OwnOrigin
@@ -32,7 +33,7 @@ async def run(
     stop: asyncio.Event,
     health: HealthServer | None = None,
 ) -> None:
-    """Run until ``stop`` is set, then shut down within ten seconds.
+    """Run until ``stop`` is set, then shut down. That takes about ten seconds if a disk hangs.
 
     ``health`` is the process's health server, if it is already running.
     """
@@ -50,14 +51,15 @@ async def run(
             writers = [agent.publisher.run(), *local.controllers(parts.failover.restored)]
             if parts.connections is not None:
                 writers.append(parts.connections.run(parts.failover.restored))
-            others = [agent.tick(), agent.notifier.run(), agent.recorder.run()]
+            others = [agent.tick(), agent.notifier.run()]
             others += [agent.follow_election(), parts.failover.run(), *local.watches()]
             others += [links.keep_dialled(peer, dialer) for peer in config.peers]
             others += _auxiliary_tasks(parts, dialer)
             writing = [group.create_task(work) for work in writers]
             running = [group.create_task(work) for work in others]
+            recording = group.create_task(agent.recorder.run())
             await stop.wait()
-            await _shut_down(parts, listener, writing, running)
+            await _shut_down(parts, listener, writing, running, recording)
     _log.info("agent_stopped", cluster=config.cluster)
 
 
@@ -77,22 +79,40 @@ async def _shut_down(
     listener: Listener,
     writing: list[asyncio.Task[None]],
     running: list[asyncio.Task[None]],
+    recording: asyncio.Task[None],
 ) -> None:
     """Stop the tasks that write to the local origin or cluster first, then the rest."""
     agent = parts.agent
     agent.links.draining = True
     await _cancel(writing)
-    own = agent.replica.own
+    await _final_writes(parts.journal, _flush_own_origin(parts))
+    await _cancel(running)
+    flushing = _final_writes(parts.journal, _flush_remote_origins(parts, recording))
+    await asyncio.gather(flushing, parts.failover.flush())
+    await listener.stop(_GRACE_SECONDS)
+
+
+async def _final_writes(journal: Journal, writes: Awaitable[object]) -> None:
     try:
-        if agent.publisher.due:
-            await asyncio.wait_for(agent.publisher.publish(), _GRACE_SECONDS)
-        if agent.leads:
-            await parts.journal.persist_own(_final_batch(own))
+        await journal.unless_hung(writes)
     except (JournalError, TimeoutError):
         _log.exception("state_not_flushed")
-    await _cancel(running)
-    await asyncio.gather(agent.recorder.flush(), parts.failover.flush())
-    await listener.stop(_GRACE_SECONDS)
+
+
+async def _flush_own_origin(parts: Parts) -> None:
+    agent = parts.agent
+    if agent.publisher.due:
+        await asyncio.wait_for(agent.publisher.publish(), _GRACE_SECONDS)
+    if agent.leads:
+        await parts.journal.persist_own(_final_batch(agent.replica.own))
+
+
+async def _flush_remote_origins(parts: Parts, recording: asyncio.Task[None]) -> None:
+    """Stop the recorder only afterwards: a step that is cut short must be the last (rule C11)."""
+    try:
+        await parts.agent.recorder.flush()
+    finally:
+        recording.cancel()
 
 
 async def _cancel(tasks: list[asyncio.Task[None]]) -> None:

@@ -10,8 +10,11 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from clusters.lookups import socket_addresses
+from clusters.threads import GIVE_UP_SECONDS, hang_of
 from replicator.agent.leader.election import Leadership
 from replicator.agent.views.status import Views
+from replicator.api.address import TcpAddress
 from replicator.api.discovery import DiscoveryServer
 from replicator.api.listeners import HealthServer, Site
 from replicator.api.server import OperatorServer
@@ -26,6 +29,17 @@ _DISCONNECT_SECONDS = 20.0
 """How often a leader that is cut off from its API server disconnects its xDS clients."""
 _RETRY_SECONDS = 1.0
 _log = structlog.get_logger()
+
+
+async def look_up_listeners(config: Config) -> None:
+    """Resolve the names in listening addresses, so that no listener waits for DNS later.
+
+    The listener reports a failure.
+    """
+    addresses = config.listen, config.operator, config.health, config.discovery
+    tcp = [address for address in addresses if isinstance(address, TcpAddress)]
+    lookups = (socket_addresses(address.host, address.port) for address in tcp)
+    await asyncio.gather(*lookups, return_exceptions=True)
 
 
 @contextlib.asynccontextmanager
@@ -50,7 +64,7 @@ async def serving(
         if config.xds.listen is not None:
             if not isinstance(views, Views):
                 # A standby only validates its setup. It has no routes, so it refuses connections.
-                xds_server(config)
+                await xds_server(config)
             elif (xds := views.xds) is not None:
                 routes = views.local.imports.router
                 listening = await stack.enter_async_context(contextlib.AsyncExitStack())
@@ -90,7 +104,7 @@ async def _disconnect_while_cut_off(
                 await leadership.until(lambda: False, _RETRY_SECONDS)
 
 
-def xds_server(config: Config) -> XdsServer:
+async def xds_server(config: Config) -> XdsServer:
     """Create the xDS server without starting it. Raises :class:`ConfigError`."""
     try:
         from replicator.xds.server import XdsServer  # noqa: PLC0415 - an optional dependency
@@ -99,4 +113,8 @@ def xds_server(config: Config) -> XdsServer:
             f"xds.listen is set, but the xDS libraries cannot be imported: {error}",
             cure="install crdt-replicator with its extra `xds`, or use the container image",
         ) from error
-    return XdsServer(config.xds)
+    try:
+        async with asyncio.timeout(GIVE_UP_SECONDS):
+            return await asyncio.to_thread(XdsServer, config.xds)
+    except TimeoutError as error:
+        raise ConfigError(hang_of("a file of xds.tls"), cure="check its disk") from error

@@ -6,6 +6,7 @@ injected markup cannot load, send or run anything.
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 from aiohttp import web
@@ -36,5 +37,5 @@ def add_page(app: web.Application) -> None:
 
 async def _send(request: web.Request) -> web.Response:
     file = _DIRECTORY / _FILES[request.path]
-    text = file.read_text(encoding="utf-8")
+    text = await asyncio.to_thread(file.read_text, encoding="utf-8")
     return web.Response(text=text, content_type=_TYPES[file.suffix], headers=_HEADERS)

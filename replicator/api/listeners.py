@@ -23,6 +23,7 @@ from aiohttp.typedefs import Handler
 
 from clusters.lease.steps import Answer
 from clusters.problem import Problem
+from clusters.threads import GIVE_UP_SECONDS, hang_of
 from replicator.api.address import Address, TcpAddress, UnixAddress
 from replicator.api.queries import error_document
 from replicator.api.views import HealthViews
@@ -89,19 +90,30 @@ def _remove_stale_socket(address: UnixAddress) -> None:
     Path(address.path).unlink(missing_ok=True)
 
 
-def _unix_socket(address: UnixAddress) -> socket.socket:
-    listener = socket.socket(socket.AF_UNIX)
+def _bind_file(listener: socket.socket, address: UnixAddress) -> tuple[int, int]:
+    """Bind a socket, and return the device and inode of its file."""
     try:
         _remove_stale_socket(address)
         listener.bind(address.path)
         Path(address.path).chmod(0o600)
+        status = os.lstat(address.path)
     except OSError as error:
-        listener.close()
         raise _unusable(address, error) from error
-    except ConfigError:
-        listener.close()
-        raise
-    return listener
+    return status.st_dev, status.st_ino
+
+
+async def _unix_socket(address: UnixAddress) -> tuple[socket.socket, tuple[int, int]]:
+    """Return a bound socket and its file's identity. A thread binds it, as its disk can hang."""
+    with contextlib.ExitStack() as stack:
+        listener = stack.enter_context(socket.socket(socket.AF_UNIX))
+        try:
+            async with asyncio.timeout(GIVE_UP_SECONDS):
+                file = await asyncio.to_thread(_bind_file, listener, address)
+        except TimeoutError as error:
+            message = hang_of(address.path)
+            raise ConfigError(message, cure="check its disk", code="cannot_listen") from error
+        stack.pop_all()
+    return listener, file
 
 
 class Site:
@@ -153,11 +165,9 @@ class Site:
 
     async def _listen(self) -> None:
         if isinstance(self._address, UnixAddress):
-            self._listening = _unix_socket(self._address)
+            self._listening, self._socket_file = await _unix_socket(self._address)
             self._listening.listen(_BACKLOG)
             self._listening.setblocking(False)  # noqa: FBT003 - positional-only
-            found = os.stat(self._address.path)  # noqa: PTH116 - matches os.lstat
-            self._socket_file = (found.st_dev, found.st_ino)
         else:
             host, port = self._address.host, self._address.port
             try:
@@ -205,7 +215,9 @@ class Site:
         await self._runner.cleanup()
         self._connections.close()
         if isinstance(self._address, UnixAddress):
-            self._remove_socket_file(self._address.path)
+            with contextlib.suppress(TimeoutError):  # The next start replaces a stale file.
+                async with asyncio.timeout(_GRACE_SECONDS):
+                    await asyncio.to_thread(self._remove_socket_file, self._address.path)
 
     def _remove_socket_file(self, path: str) -> None:
         with contextlib.suppress(FileNotFoundError):

@@ -21,6 +21,7 @@ from aiohttp.typedefs import Middleware
 
 from clusters.model import ServiceKey
 from clusters.problem import Code, Problem
+from clusters.threads import Threads
 from crdt.stamp import is_label
 from replicator.api import compat
 from replicator.api.address import Address, TcpAddress, host_header_is_loopback, is_loopback
@@ -259,6 +260,7 @@ class OperatorServer(Site):
         self._heartbeat = heartbeat_seconds
         self._write = write_seconds
         self._rows = Rows(write_seconds)
+        self._encoder = Threads("snapshot")
         self._closing = asyncio.Event()
         app = web.Application(middlewares=[json_errors(_PATHS), loopback_host_only])
         app.on_shutdown.append(self._on_shutdown)
@@ -315,7 +317,7 @@ class OperatorServer(Site):
             headers = {**_HEADERS, PLACE: self._views.feed.place}
             return await self._rows.send(request, document, headers)
         if name == "snapshot":
-            return _json_response(200, await asyncio.to_thread(encoded, await document))
+            return _json_response(200, await self._encoder.run(encoded, await document))
         return _json_response(200, encoded(document))
 
     async def _causes(self, request: web.Request) -> web.Response:

@@ -6,18 +6,19 @@ aside and replaced, whereas an unusable ConfigMap may be someone else's and is l
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from threading import Lock
 
 import structlog
 
 from clusters.errors import ClusterError
 from clusters.folder.manifest_file import read_bounded
 from clusters.problem import Problem
+from clusters.reread import Reread
+from clusters.threads import Threads, hang_of
 from replicator.checkpoint.document import KEY, MAX_BYTES, CheckpointError, decode
 
 _FILE = "checkpoint.json.gz"
@@ -33,16 +34,17 @@ class FileStore:
         self._aside = directory / f"{_FILE}.discarded"
         self.name = str(self._path)
         self._warning: Problem | None = None
-        self._lock = Lock()  # The thread of a cancelled call keeps running.
+        self._thread = Threads("checkpoint")
+        self._has_aside = Reread("checkpoint", partial(os.path.lexists, self._aside), known=True)
 
     async def read(self) -> Mapping[str, bytes]:
         """Return the entries; none if the file is missing or unusable."""
-        return await asyncio.to_thread(self._read)
+        return await self._thread.run(self._read)
 
     async def write(self, entries: Mapping[str, bytes]) -> bool:
         """Replace the file atomically."""
         try:
-            await asyncio.to_thread(self._write, entries[KEY])
+            await self._thread.run(self._write, entries[KEY])
         except OSError as error:
             cure = "check that the state directory exists, has free space and is writable"
             raise ClusterError(f"write failed: {error.strerror}", cure=cure) from error
@@ -50,21 +52,26 @@ class FileStore:
 
     def problems(self) -> list[Problem]:
         """Report a file that this agent has discarded, until an operator deletes it."""
-        return [self._warning] if self._warning and os.path.lexists(self._aside) else []
+        return [self._warning] if self._warning and self._has_aside() else []
+
+    def hang(self) -> ClusterError | None:
+        """Return an error while a read or write hangs."""
+        if not self._thread.hangs:
+            return None
+        return ClusterError(hang_of("the file"), cure="check the disk of the state directory")
 
     def _read(self) -> dict[str, bytes]:
-        with self._lock:
-            try:
-                entries = {KEY: read_bounded(self._path, MAX_BYTES) or b""}
-                decode(entries, self._owner)
-            except FileNotFoundError:
-                pass
-            except OSError as error:
-                self._discard(f"it cannot be read ({error.strerror})")
-            except CheckpointError as error:
-                self._discard(error.message)
-            else:
-                return entries
+        try:
+            entries = {KEY: read_bounded(self._path, MAX_BYTES) or b""}
+            decode(entries, self._owner)
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            self._discard(f"it cannot be read ({error.strerror})")
+        except CheckpointError as error:
+            self._discard(error.message)
+        else:
+            return entries
         return {}
 
     def _discard(self, why: str) -> None:
@@ -80,7 +87,7 @@ class FileStore:
 
     def _write(self, data: bytes) -> None:
         temporary = self._path.with_name(f"{_FILE}.new")
-        with self._lock, temporary.open("wb") as file:
+        with temporary.open("wb") as file:
             file.write(data)
             file.flush()
             os.fsync(file.fileno())

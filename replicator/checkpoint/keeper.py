@@ -95,19 +95,27 @@ class Keeper:
         self.restored = asyncio.Event()
         """Set once the checkpoint is applied, or known to be absent, unreadable or unusable."""
         self._give_up_at = clock.monotonic() + _RESTORE_SECONDS
-        self.failing: ClusterError | CheckpointError | None = None
+        self._error: ClusterError | CheckpointError | None = None
         self._stored = Checkpoint()
         self._read_due = -inf
         self._ever_read = False
         self._lock = asyncio.Lock()
 
+    @property
+    def failing(self) -> ClusterError | CheckpointError | None:
+        """Why the checkpoint is not in step: its file hangs, or the last attempt failed."""
+        hang = self._file.hang() if self._file else None
+        return hang or self._error
+
     async def run(self) -> None:
         """Synchronize until cancelled, backing off after errors."""
+        if self._file and not self.restored.is_set():  # A file's read has no timeout.
+            self._clock.call_later(self._give_up_at - self._clock.monotonic(), self.restored.set)
         delay = POLL_SECONDS
         while True:
             await self._sync()
             limit = _MAX_RETRY_SECONDS if self.restored.is_set() else _MAX_STARTUP_RETRY_SECONDS
-            delay = POLL_SECONDS if self.failing is None else min(2 * delay, limit)
+            delay = POLL_SECONDS if self._error is None else min(2 * delay, limit)
             await self._clock.sleep(delay)
 
     async def flush(self, seconds: float = _WAIT_SECONDS) -> None:
@@ -161,14 +169,14 @@ class Keeper:
                     self.restored.set()
                 self._fail(error)
             else:
-                if self.failing is not None:
+                if self._error is not None:
                     _log.info("checkpoint_recovered", **self._log_fields)
-                self.failing = None
+                self._error = None
 
     def _fail(self, error: ClusterError | CheckpointError) -> None:
-        if self.failing is None or self.failing.code != error.code:
+        if self._error is None or self._error.code != error.code:
             _log.warning("checkpoint_failing", **self._log_fields, code=error.code, why=str(error))
-        self.failing = error
+        self._error = error
 
     async def _attempt(self) -> bool:
         """Read if due and write if needed. Return False after a write conflict."""

@@ -17,10 +17,11 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from clusters.clock import Clock, SystemClock
+from clusters.threads import use_daemon_threads
 from replicator.agent.heap import COLLECT_AFTER, keep_trimmed
 from replicator.agent.log import log_to_stderr
 from replicator.cli.compat import lock_source
-from replicator.config import Config, follow_config, load_config, unknown_variables
+from replicator.config import Config, load_config, unknown_variables
 from replicator.config.loading import schema
 from replicator.config.references import unmatched_settings
 from replicator.console.output import (
@@ -44,6 +45,7 @@ from replicator.transport.certificate_check import (
 )
 
 if TYPE_CHECKING:
+    from replicator.agent.reloaded_files import ReloadedFiles
     from replicator.agent.surroundings import Surroundings
 
 _GIL_SWITCH_SECONDS = 0.001
@@ -86,8 +88,14 @@ async def _run(path: Path, clock: Clock, surroundings: Surroundings) -> None:
     from replicator.transport.overload.load import Load  # noqa: PLC0415 - slow to import
     from replicator.transport.tls import LiveTls  # noqa: PLC0415 - slow to import
 
-    follow = follow_config(path, os.environ)
-    config = follow()
+    stop = asyncio.Event()
+    stop_on_signals(stop)
+    keep_trimmed()
+    use_daemon_threads()
+    files = await unless(stop, _prepare(path))
+    if files is None:
+        return
+    config = files.initial
     for warning in unknown_variables(os.environ):
         structlog.get_logger().warning("unknown_variable", problem=warning)
     for warning in config.deprecations():
@@ -101,13 +109,12 @@ async def _run(path: Path, clock: Clock, surroundings: Surroundings) -> None:
         config.tls,
         identity,
         now=now,
-        settings=lambda: follow().tls,
+        settings=lambda: files.config().tls,
         clusterset=config.clusterset,
+        contents=files.certificates,
+        hangs=files.problems,
     )
     rng = random.Random(secrets.randbits(64))  # noqa: S311 - jitter, and an instance id
-    stop = asyncio.Event()
-    stop_on_signals(stop)
-    keep_trimmed()
 
     def listen(admit: Admit, load: Load) -> Listener:
         gc.freeze()  # exclude long-lived modules and restored state from garbage collection
@@ -122,21 +129,31 @@ async def _run(path: Path, clock: Clock, surroundings: Surroundings) -> None:
 
     dialer = TlsDialer(tls, now)
     if config.lease.enabled and config.source.kind == "kubernetes":
-        lease, label = await open_lease(config, clock, rng, os.environ)
-        life = Lifecycle(config, clock, rng, tls, lease, label, surroundings=surroundings)
-        await life.run(listen, dialer, stop, os.environ, follow)
+        if opened := await unless(stop, open_lease(config, clock, rng, os.environ)):
+            life = Lifecycle(config, clock, rng, tls, *opened, surroundings=surroundings)
+            await life.run(listen, dialer, stop, os.environ, files.config)
         return
     with ExitStack() as held:
         shared = config.source.path if config.lease.enabled else None
-        if shared is not None and not await lock_source(shared, held, clock, stop):
+        if shared is not None and not await unless(stop, lock_source(shared, held, clock, stop)):
             return
         building = build(
-            config, clock, rng, tls, os.environ, reload=follow, surroundings=surroundings
+            config, clock, rng, tls, os.environ, reload=files.config, surroundings=surroundings
         )
         parts = await unless(stop, building)
         if parts is not None:
             links = parts.agent.links
             await run(parts, listen(links.admit, links.load), dialer, stop)
+
+
+async def _prepare(path: Path) -> ReloadedFiles:
+    """Read the files and resolve the names without which no agent starts. Either can hang."""
+    from replicator.agent.reloaded_files import ReloadedFiles  # noqa: PLC0415 - slow to import
+    from replicator.agent.servers import look_up_listeners  # noqa: PLC0415 - slow to import
+
+    files = await asyncio.to_thread(ReloadedFiles, path, os.environ)
+    await look_up_listeners(files.initial)
+    return files
 
 
 def stop_on_signals(stop: asyncio.Event) -> None:

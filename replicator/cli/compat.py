@@ -26,12 +26,7 @@ async def lock_source(directory: Path, held: ExitStack, clock: Clock, stop: asyn
     path, logged = directory / LOCK_FILE, False
     while not stop.is_set():
         try:
-            with ExitStack() as attempt:
-                descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
-                attempt.callback(os.close, descriptor)
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                held.enter_context(attempt.pop_all())
-                return True
+            held.callback(os.close, await asyncio.to_thread(_locked, path))
         except (BlockingIOError, FileNotFoundError) as error:
             if not logged:
                 busy = isinstance(error, BlockingIOError)
@@ -41,5 +36,17 @@ async def lock_source(directory: Path, held: ExitStack, clock: Clock, stop: asyn
         except OSError as error:
             cure = "make the directory writable, or run one agent and remove lease.enabled"
             raise ConfigError(f"cannot lock {path}: {error.strerror}", cure=cure) from error
+        else:
+            return True
         await clock.sleep(_RETRY_SECONDS)
     return False
+
+
+def _locked(path: Path) -> int:
+    """Return a descriptor that holds the lock of ``path``. Raises :class:`OSError`."""
+    with ExitStack() as attempt:
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
+        attempt.callback(os.close, descriptor)
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        attempt.pop_all()
+    return descriptor

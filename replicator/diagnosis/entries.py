@@ -202,6 +202,8 @@ def _drain_candidate(cause: RootCause, reports: Reports) -> tuple[str, str] | No
     blamed = cause.suspect.blamed
     if any(seen.facts.overloaded or seen.facts.crowded for seen in cause.members):
         return None
+    if cause.is_dns_fault and not cause.has_lost_link:
+        return None
     for one in cause.members:
         cluster = one.facts.cluster
         view = reports.get(one.observer)

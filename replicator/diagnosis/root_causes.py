@@ -67,6 +67,17 @@ class RootCause:
         return list(dict.fromkeys(seen.facts.trace for seen in self.evidence if seen.facts.trace))
 
     @property
+    def is_dns_fault(self) -> bool:
+        """Whether all agents that know why they have no link fail to resolve the peer's name."""
+        reasons = {seen.finding.reason for seen in self.evidence if seen.facts.detail}
+        return self.kind is Kind.LINK and reasons == {"dns"}
+
+    @property
+    def has_lost_link(self) -> bool:
+        """Whether a link that worked has ended, which DNS cannot cause."""
+        return any(seen.code in {"unreachable", "silent"} for seen in self.evidence)
+
+    @property
     def members(self) -> list[Observation]:
         """All findings of this cause: its evidence and its effects."""
         return [*self.evidence, *self.effects]

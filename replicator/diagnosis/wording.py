@@ -166,6 +166,10 @@ def _link(cause: RootCause) -> Words:
     message, cure = "the agents are not connected", lead.finding.cure
     if not any(one.finding.exit_status for one in cause.evidence):
         message = "heartbeats are late"
+    elif cause.is_dns_fault:
+        message = "the agents cannot connect, because DNS lookups fail or hang"
+        if cause.has_lost_link:
+            cure += "; DNS ends no link, so also check that the peer's agent is running"
     elif blamed and _is_self_reported(cause):
         message = f"its agent has no link to any other cluster ({_others(cause)})"
         cure = f"check the network of the agent in {blamed}; {_COMPARE}"

@@ -16,6 +16,7 @@ import structlog
 from clusters.clock import Clock, SystemClock, race
 from clusters.kubernetes.client import ApiSession, WarningLog
 from clusters.kubernetes.connection import ApiConnection
+from clusters.threads import use_daemon_threads
 from replicator.node_agent.api import OrderWatch, ready_endpoints
 from replicator.node_agent.closer import Closer
 from replicator.node_agent.connects import Connects
@@ -110,6 +111,7 @@ async def run(namespace: str, config_map: str, address: str, port: int) -> None:
     clock, metrics, stop = SystemClock(), NodeMetrics(), asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    use_daemon_threads()
     connection = ApiConnection.from_kubeconfig(None, None, clock=clock, environ=os.environ)
     await connection.check()
     async with AsyncExitStack() as stack:

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from clusters.problem import Code
+from clusters.problem import Code, Problem
 from replicator.errors import RefusedError, TransportError
 from replicator.protocol.identity import PeerIdentity
 
@@ -41,6 +41,14 @@ class LinkClosed(TransportError):  # noqa: N818 - closing is often not an error
         super().__init__(f"{text}: {reason}" if reason else text)
         self.close_code = close_code
         self.reason = reason
+
+
+class NameLookupError(TransportError):
+    """A peer's host name was not resolved, which says nothing about the peer or the path to it."""
+
+    def as_problem(self) -> Problem:
+        """Return the error with a ``reason`` that tells it from other failures of its code."""
+        return Problem(self.code, self.message, self.cure, reason="dns")
 
 
 class PeerRefusedError(RefusedError):
@@ -136,8 +144,8 @@ class Dialer(Protocol):
     async def dial(self, url: str, cluster: str, timeout: float) -> Link:  # noqa: ASYNC109 - per phase
         """Connect to the HTTPS ``url`` and verify that the peer is ``cluster``.
 
-        ``timeout`` limits the TCP handshake, in seconds. TLS may take a few round trips longer. DNS
-        resolution and the peer's response each get :data:`ANSWER_SECONDS`.
+        ``timeout`` limits the TCP handshake, in seconds. TLS may take a few round trips longer, and
+        the peer's response gets :data:`ANSWER_SECONDS`. Only the resolver limits the DNS lookup.
 
         Raises :class:`~replicator.errors.RefusedError` if either side rejects the other (TLS,
         identity or HTTP), and :class:`~replicator.errors.TransportError` if there is no response.

@@ -8,15 +8,19 @@ cases, the local certificate is checked first and any fatal problem is reported 
 from __future__ import annotations
 
 import errno
+import socket
 import ssl
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
+from urllib.parse import urlsplit
 
 import aiohttp
 
+from clusters.lookups import is_unanswered
 from replicator.errors import RefusedError, ReplicatorError, TransportError
+from replicator.transport.base import NameLookupError
 from replicator.transport.certificate_check import is_fatal
 from replicator.transport.credentials import Credentials
 
@@ -51,6 +55,8 @@ _NO_AGENT = (*_PROTOCOL, "RECORD_LAYER_FAILURE", "UNRECOGNIZED_NAME", "ALERT_HAN
 CURE_PROXY = "check the peer's URL, and set any load balancer or proxy there to TLS passthrough"
 _CURE_ADDRESS = "check the peer's URL, its agent and any firewalls between the clusters"
 _CURE_START = "correct the peer's URL, or start its agent; if the agent exits, check its log"
+CURE_NAME_SERVERS = "check the DNS servers in the agent's /etc/resolv.conf"
+_CURE_NAME = "check the peer's URL and its DNS record"
 _CURE_STALL = (
     "check that its agent is running and has CPU time, and the packet loss and MTU behind any load "
     "balancer"
@@ -164,6 +170,10 @@ def _not_reached(cause: BaseException, attempt: Attempt) -> TransportError:
     if isinstance(cause, OSError) and cause.errno == errno.ECONNREFUSED:
         message = f"cannot connect to {attempt.cluster} at {attempt.url}: no agent is listening"
         return TransportError(message, cure=_CURE_START)
+    if isinstance(cause, socket.gaierror):
+        message = f"the DNS lookup of {urlsplit(attempt.url).hostname} failed: {cause.strerror}"
+        cure = CURE_NAME_SERVERS if is_unanswered(cause) else _CURE_NAME
+        return NameLookupError(message, cure=cure)
     detail = str(cause) or type(cause).__name__
     return TransportError(f"{attempt.peer} cannot be reached: {detail}", cure=_CURE_ADDRESS)
 

@@ -1,8 +1,8 @@
 """Connect to peers: TLS 1.3 handshake, identity check and WebSocket upgrade.
 
-Every attempt resolves the host name again and uses the current TLS state. The dialer does not
-follow redirects, store cookies or use a proxy. :mod:`replicator.transport.segments` explains why
-links use small packets.
+Every attempt resolves the host name again, for as long as the resolver takes, and uses the current
+TLS state. The dialer does not follow redirects, store cookies or use a proxy.
+:mod:`replicator.transport.segments` explains why links use small packets.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 
 import aiohttp
 from aiohttp.connector import Connection
 
+from clusters.lookups import Resolver
 from replicator.errors import ProtocolError, RefusedError, ReplicatorError, TransportError
 from replicator.protocol.fields import FRAME_LIMIT
 from replicator.protocol.identity import PeerIdentity
@@ -104,7 +104,7 @@ class _DialState:
     context: ssl.SSLContext
     """The TLS context that verifies the peer."""
     sockets: Sockets
-    seconds: float = ANSWER_SECONDS
+    seconds: float = 0.0
     """The time limit of the current phase."""
     connected: bool = False
     shaken: bool = False
@@ -182,6 +182,7 @@ class TlsDialer:
         session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(
                 ssl=state.client,
+                resolver=Resolver(),
                 use_dns_cache=False,
                 force_close=True,
                 limit=1,
@@ -273,20 +274,21 @@ async def _expire(limit: asyncio.Timeout, dial: _DialState, seconds: float) -> N
 
     The later phases get time in proportion to the round trip. A slow path can thus complete them,
     while a frozen agent nearby, whose kernel still accepts connections, is given up quickly.
+
+    The lookup has no limit here. The resolver waits 5 s for each silent name server by default, and
+    another attempt would only join the same lookup.
     """
-    with suppress(TimeoutError):
-        async with asyncio.timeout(ANSWER_SECONDS):
-            await dial.sockets.started.wait()
-        dial.seconds = seconds
-        await asyncio.sleep(seconds)
-        if (connection := dial.sockets.connected()) is not None:
-            dial.connected = True
-            allowance = _ROUND_TRIPS * (round_trip(connection) or seconds)
-            dial.seconds += allowance
-            await asyncio.sleep(allowance)
-            if dial.shaken:
-                dial.seconds += ANSWER_SECONDS + allowance
-                await asyncio.sleep(ANSWER_SECONDS + allowance)
+    await dial.sockets.started.wait()
+    dial.seconds = seconds
+    await asyncio.sleep(seconds)
+    if (connection := dial.sockets.connected()) is not None:
+        dial.connected = True
+        allowance = _ROUND_TRIPS * (round_trip(connection) or seconds)
+        dial.seconds += allowance
+        await asyncio.sleep(allowance)
+        if dial.shaken:
+            dial.seconds += ANSWER_SECONDS + allowance
+            await asyncio.sleep(ANSWER_SECONDS + allowance)
     limit.reschedule(0)
 
 

@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from clusters.lookups import socket_addresses
 from replicator.transport.websocket import clear_tracebacks
 
 LINK_SEGMENT = 1140
@@ -139,7 +140,7 @@ async def connect(url: str, segment: int | None, seconds: float) -> socket.socke
     loop = asyncio.get_running_loop()
     try:
         parts = urlsplit(url)
-        found = await loop.getaddrinfo(parts.hostname, parts.port or 443, type=socket.SOCK_STREAM)
+        found = await socket_addresses(parts.hostname or "", parts.port or 443)
     except (OSError, ValueError):
         return None
     for address in found:

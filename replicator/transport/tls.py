@@ -64,11 +64,14 @@ class LiveTls:
         *,
         settings: Callable[[], Tls] | None = None,
         clusterset: str | None = None,
+        contents: Callable[[], Contents] | None = None,
+        hangs: Callable[[], list[Problem]] = list,
     ) -> None:
         """Load ``files`` for ``identity``. Raises :class:`PkiError` for any defect but their dates.
 
         ``now`` returns the timezone-aware time. ``settings`` re-reads the configuration to reload
-        the revocation list. ``clusterset`` defaults to the trust domain.
+        the revocation list. ``clusterset`` defaults to the trust domain. ``contents`` replaces the
+        blocking read of the files, and ``hangs`` reports when either source is stuck.
         """
         self._files = files
         self._settings = settings or (lambda: files)
@@ -77,7 +80,9 @@ class LiveTls:
         self.now = now
         self.failures = HandshakeFailures(now)
         self._on_change: Callable[[Credentials], None] = lambda _: None
-        self._contents = read(files)
+        self._read = contents or (lambda: read(files))
+        self._hangs = hangs
+        self._contents = self._read()
         self._state = build(files, self._contents, identity, now(), any_date=True)
         self._failed: tuple[Contents | None, str] | None = None
         self.reload_errors = 0
@@ -124,7 +129,7 @@ class LiveTls:
         contents: Contents | None = None
         try:
             self._set_revoked(self._settings().refused)
-            contents = read(self._files)
+            contents = self._read()
             if contents == self._contents:
                 self._failed, self.last_error = None, None
                 return False
@@ -153,8 +158,9 @@ class LiveTls:
         return list(date_problems(self.credentials, self.now()))
 
     def problems(self) -> list[Problem]:
-        """Report a failed reload and the :meth:`date_problems`."""
-        found, error = [], self.last_error
+        """Report a reload that fails or hangs, and the :meth:`date_problems`."""
+        found = self._hangs()
+        error = self.last_error
         if error is not None:
             what = "TLS reload failed; still using the previous certificate"
             if isinstance(error, ConfigError):

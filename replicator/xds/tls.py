@@ -7,8 +7,13 @@ from pathlib import Path
 import grpc
 
 from clusters.problem import Problem
+from clusters.reread import Reread
+from clusters.threads import hang_of
 from replicator.errors import PkiError
 from replicator.transport.pem import parse_certificates, parse_key, read_file
+
+_Contents = tuple[bytes, bytes, bytes | None]
+"""The certificate chain, the key and the clients' CAs."""
 
 
 class ServerTls:
@@ -16,16 +21,32 @@ class ServerTls:
 
     def __init__(self, certificate: Path, key: Path, client_ca: Path | None) -> None:
         self._certificate, self._key, self._client_ca = certificate, key, client_ca
-        self._loaded: tuple[bytes, bytes, bytes | None] | None = None
-        self.problems: list[Problem] = []
+        self._loaded: _Contents | None = None
+        self._failures: list[Problem] = []
+        contents = self._read()
+        self._reread = Reread("xds-certificates", self._read, contents)
         self.credentials = grpc.dynamic_ssl_server_credentials(
-            self._load(), self._reload, require_client_authentication=client_ca is not None
+            self._load(contents), self._reload, require_client_authentication=client_ca is not None
         )
 
-    def _load(self) -> grpc.ServerCertificateConfiguration | None:
-        """Return the validated files, or None if they have not changed."""
-        chain, key = read_file(self._certificate), read_file(self._key)
+    @property
+    def problems(self) -> list[Problem]:
+        """A reload that fails or hangs."""
+        if not self._reread.hangs:
+            return self._failures
+        files = f"{self._certificate}, its key or the clients' CA"
+        message = f"{hang_of(files)}, so the xDS certificates are not reloaded"
+        return [Problem("reload_hangs", message, "check that file's disk")]
+
+    def _read(self) -> _Contents:
+        chain = read_file(self._certificate)
+        key = read_file(self._key)
         roots = None if self._client_ca is None else read_file(self._client_ca)
+        return chain, key, roots
+
+    def _load(self, contents: _Contents) -> grpc.ServerCertificateConfiguration | None:
+        """Return the validated files, or None if they have not changed."""
+        chain, key, roots = contents
         if (chain, key, roots) == self._loaded:
             return None
         leaf = parse_certificates(chain, str(self._certificate))[0]
@@ -40,10 +61,10 @@ class ServerTls:
     def _reload(self) -> grpc.ServerCertificateConfiguration | None:
         """Called by a gRPC thread before each handshake."""
         try:
-            loaded = self._load()
+            loaded = self._load(self._reread())
         except PkiError as error:
             message = f"xDS TLS reload failed; still using the previous files: {error.message}"
-            self.problems = [Problem("xds_tls_reload_failed", message, error.cure)]
+            self._failures = [Problem("xds_tls_reload_failed", message, error.cure)]
             return None
-        self.problems = []
+        self._failures = []
         return loaded

@@ -31,7 +31,10 @@ _INSIDE = "XDS_TEST_NAMESPACE"
 
 
 def isolated(test):
-    """Rerun a test in a new namespace. Its fixtures run outside first, so they can download."""
+    """Rerun a test in new network and mount namespaces.
+
+    Its fixtures run outside first, so they can download.
+    """
 
     @functools.wraps(test)
     def run(**fixtures):
@@ -45,7 +48,7 @@ def isolated(test):
         inner = [sys.executable, "-m", "pytest", "-qs", f"--basetemp={fixtures['tmp_path']}", node]
         environment = {k: v for k, v in os.environ.items() if not k.lower().endswith("_proxy")}
         environment |= {_INSIDE: "1", "GRPC_XDS_BOOTSTRAP": str(EXAMPLES / "grpc-bootstrap.json")}
-        command = ["unshare", *user, "--net", "sh", "-c", script, "sh", *inner]
+        command = ["unshare", *user, "--net", "--mount", "sh", "-c", script, "sh", *inner]
         assert subprocess.run(command, env=environment, cwd=ROOT, check=False).returncode == 0
 
     return run

@@ -14,7 +14,7 @@ _NETWORK = "conntrack", "ip", "iptables", "nft", "unshare"
 PROGRAMS = {
     "slow": ("jq", "pipx", "uv"),
     "slow-e2e": (*_NETWORK, "curl", "go", "ipset", "jq", "kubectl", "nginx", "systemd-analyze"),
-    "kernel": (*_NETWORK, "go", "ipset", "setpriv"),
+    "kernel": (*_NETWORK, "bindfs", "go", "ipset", "setpriv"),
     "install": (*_NETWORK, "buildah", "debootstrap", "go", "kubectl", "vde_switch", "wirefilter"),
 }
 ALLOWED_SKIPS = {

@@ -79,6 +79,8 @@ MUTANTS = {
     "C11/never": f"{REMOTE}::stored_origin_is_restored_only_if_it_matches_its_head",
     "C11 torn/skip": "replicator/agent/test_recorder"
     "::the_whole_origin_is_rewritten_after_a_failed_write",
+    "C11 discarded/skip": "replicator/agent/test_recorder"
+    "::the_journal_is_whole_again_after_a_hang_that_discarded_the_backlog",
     "C12/always": f"{START}::agent_without_state_waits_for_every_peer_or_thirty_seconds",
     "C13/never": f"{OWN}::moving_the_floor_publishes_a_new_head_and_drops_tombstones",
     # authorization

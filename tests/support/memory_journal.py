@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from crdt import Entry
 from replicator.agent.storage.journal import Journal, OwnBatch, OwnState, RemoteState
@@ -52,6 +53,7 @@ class MemoryJournal(Journal):
             message = "the disk is in use by another journal"
             raise JournalError(message, cure="close that one first", code="journal_locked")
         self.disk.locked = True
+        self.folder = Path("memory")
         self.commits = 0
         """The number of committed transactions."""
         self._failures: list[JournalError] = []

@@ -11,18 +11,18 @@ and verify it on read.
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 from zlib import crc32
 
+from clusters.clock import Clock
+from clusters.threads import Threads, hang_of
 from replicator.errors import JournalError
 
 T = TypeVar("T")
@@ -91,6 +91,12 @@ def explain_os(error: OSError, path: Path) -> JournalError:
     return JournalError(message, cure=_CURE_READ_ONLY, code="journal_read_only")
 
 
+def hanging(folder: Path) -> JournalError:
+    """Return the error for a state directory in which a call has not returned."""
+    message = hang_of(f"the state directory {folder}")
+    return JournalError(message, cure="check the disk of the state directory")
+
+
 def sync_folder(folder: Path) -> None:
     """Fsync a directory, making file creations and renames in it durable."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
@@ -115,7 +121,9 @@ def _atomic_database(path: Path) -> Iterator[sqlite3.Connection]:
 class Database:
     """A SQLite file in WAL mode, accessed from a dedicated thread."""
 
-    def __init__(self, path: Path, *schema: str, synchronous: str) -> None:
+    def __init__(
+        self, path: Path, *schema: str, synchronous: str, clock: Clock | None = None
+    ) -> None:
         """``schema`` holds one migration per version, as semicolon-terminated statements.
 
         ``synchronous`` is FULL (fsync on each commit) or NORMAL (no fsync on commit).
@@ -124,7 +132,13 @@ class Database:
         self._schema = schema
         self._synchronous = synchronous
         self._connection: sqlite3.Connection | None = None
-        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix=f"journal-{path.stem}")
+        self._thread = Threads(f"journal-{path.stem}", clock)
+        self._is_closed = False
+
+    @property
+    def busy_seconds(self) -> float:
+        """How long the current call has been running, or 0 if there is none."""
+        return self._thread.busy_seconds
 
     async def open(self) -> None:
         """Open or create the file. Raise :class:`JournalError` on failure."""
@@ -159,15 +173,16 @@ class Database:
         """Finish pending work, checkpoint the WAL and close the file. Idempotent."""
         with suppress(JournalError):
             await self._submit(self._close)
-        self._thread.shutdown()
+        self._is_closed = True
+        self._thread.close()
 
     async def _submit(self, work: Callable[[], T]) -> T:
         try:
-            future = asyncio.get_running_loop().run_in_executor(self._thread, work)
+            return await self._thread.run(work)
         except RuntimeError as error:
-            raise self._closed() from error
-        try:
-            return await future
+            if self._is_closed:
+                raise self._closed() from error
+            raise
         except sqlite3.Error as error:
             raise explain(error, self.path) from error
         except OSError as error:

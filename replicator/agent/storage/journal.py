@@ -13,22 +13,31 @@ reset. A lock prevents two agents from sharing a directory.
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
 import os
 import sqlite3
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from zlib import crc32
 
+import structlog
+
+from clusters.clock import Clock, SystemClock, race
+from clusters.threads import GIVE_UP_SECONDS, Threads
 from crdt import Entry
 from replicator.agent.storage.compat import migrate
-from replicator.agent.storage.database import Database, check_of, corrupt, explain_os
+from replicator.agent.storage.database import Database, check_of, corrupt, explain_os, hanging
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
 
 OWN_FILE = "own.db"
+_OPEN_SECONDS = 60.0
+"""How long an elected leader waits for a file to open, which includes checking its pages."""
+_LAST_CHANCE_SECONDS = 0.25
+"""Work gets this long even after a hang, which may concern only the other file."""
 _ROWS_AT_ONCE = (512, 32, 4, 1)
 _REMOVE = 1
 _OWN_SCHEMA = f"""
@@ -53,6 +62,7 @@ CREATE INDEX tombstones ON entries (origin, stamp) WHERE op = {_REMOVE};
 """
 _COLLECT = f"DELETE FROM entries WHERE origin = ? AND op = {_REMOVE} AND stamp <= ?"  # noqa: S608 - only constants are interpolated
 _NEXT_ORIGIN = "SELECT min(origin) FROM entries WHERE origin > ?"
+_log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,32 +108,64 @@ class Journal:
     :class:`JournalError` has changed nothing and can be retried.
     """
 
-    def __init__(self, folder: Path, lock: int, own: Database, remote: Database) -> None:
-        self._folder = folder
-        self._lock = lock
-        self._own = own
-        self._remote = remote
+    def __init__(self, folder: Path, clock: Clock) -> None:
+        self.folder = folder
+        self._clock = clock
+        self._lock = -1
+        self._locker = Threads("journal-lock", clock)
+        self._own = Database(folder / OWN_FILE, _OWN_SCHEMA, synchronous="FULL", clock=clock)
+        self._remote = Database(
+            folder / "remote.db", _REMOTE_SCHEMA, synchronous="NORMAL", clock=clock
+        )
 
     @classmethod
-    async def open(cls, folder: Path) -> Journal:
+    async def open(
+        cls, folder: Path, clock: Clock | None = None, *, holds_lease: bool = False
+    ) -> Journal:
         """Lock ``folder`` (made if missing) and open its files.
+
+        An agent that ``holds_lease`` gives up if the disk hangs, so that another one can lead.
 
         Raises :class:`JournalError` with one of the codes ``journal_not_a_folder``,
         ``journal_read_only``, ``journal_full``, ``journal_locked``, ``journal_newer``,
         ``journal_corrupt``, ``journal_failed``.
         """
-        lock = _lock_directory(folder)
-        own = Database(folder / OWN_FILE, _OWN_SCHEMA, synchronous="FULL")
-        remote = Database(folder / "remote.db", _REMOTE_SCHEMA, synchronous="NORMAL")
-        journal = cls(folder, lock, own, remote)
+        journal = cls(folder, clock or SystemClock())
         try:
-            await own.open()
-            await remote.open()
-            await migrate(own, remote)
+            locking = journal._locker.run(journal._take_lock)
+            await (journal.unless_hung(locking) if holds_lease else locking)
+            opening = journal._open_files()
+            await (journal.unless_hung(opening, _OPEN_SECONDS) if holds_lease else opening)
         except BaseException:
             await journal.close()
             raise
         return journal
+
+    def _take_lock(self) -> None:
+        self._lock = _lock_directory(self.folder)
+
+    async def _open_files(self) -> None:
+        await self._own.open()
+        await self._remote.open()
+        await migrate(self._own, self._remote)
+
+    async def unless_hung(self, work: Awaitable[object], seconds: float = GIVE_UP_SECONDS) -> None:
+        """Await ``work``, unless any call of this journal has been running for ``seconds``.
+
+        ``work`` is then cancelled, and :class:`JournalError` is raised. A slow disk has no limit,
+        as long as each of its calls ends in time.
+        """
+        task = asyncio.ensure_future(work)
+        await race(task, self._until_hung(seconds))
+        if task.cancelled():
+            raise hanging(self.folder)
+        task.result()
+
+    async def _until_hung(self, seconds: float) -> None:
+        await self._clock.sleep(_LAST_CHANCE_SECONDS)
+        users = self._locker, self._own, self._remote
+        while (busy := max(user.busy_seconds for user in users)) < seconds:
+            await self._clock.sleep(seconds - busy)
 
     async def load(self) -> tuple[OwnState | None, list[RemoteState]]:
         """Return the local state (None on first start or after disk loss) and the remote states.
@@ -184,12 +226,25 @@ class Journal:
         return value
 
     async def close(self) -> None:
-        """Finish pending work, close the files and release the lock. Idempotent."""
-        await self._own.close()
-        await self._remote.close()
-        lock, self._lock = self._lock, -1
+        """Finish pending work, close the files and release the lock. Idempotent.
+
+        If the disk hangs, the files stay as after a crash, and locked until the process exits.
+        """
+        try:
+            await self.unless_hung(self._close())
+        except JournalError as error:
+            _log.error("journal_not_closed", why=str(error))
+
+    async def _close(self) -> None:
+        # Together, or a file behind the one that hangs would be closed by the exiting interpreter.
+        await asyncio.gather(self._own.close(), self._remote.close())
+        await self._locker.run(self._release_lock)
+
+    def _release_lock(self) -> None:
+        lock = self._lock
+        self._lock = -1
         if lock >= 0:
-            (self._folder / "agent.pid").unlink(missing_ok=True)
+            (self.folder / "agent.pid").unlink(missing_ok=True)
             os.close(lock)
 
 

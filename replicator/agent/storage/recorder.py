@@ -2,7 +2,8 @@
 
 Commits do not wait for the journal, because peers can resend remote state. A stored version must
 never be ahead of its entries (rule C11), so after a failed write the origin is rewritten in full.
-The backlog is bounded: link readers wait on :meth:`Recorder.room`.
+The backlog is bounded: link readers wait on :meth:`Recorder.room`. If the disk hangs, they discard
+the backlog instead, and its origins are rewritten in full as well.
 
 A full rewrite works like a transfer to a peer. Chunks are read from the live set into a draft,
 which replaces the stored origin once a chunk reaches the head. Other origins' commits are written
@@ -12,19 +13,24 @@ between chunks.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import assert_never
+from typing import TypeVar, assert_never
 
 import structlog
 
-from clusters.clock import Clock, Timer
+from clusters.clock import Clock, Deadline, Timer
+from clusters.threads import HANG_SECONDS
 from crdt import Origin
+from replicator.agent.storage.database import hanging
 from replicator.agent.storage.journal import Journal
 from replicator.errors import JournalError
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.replication.effects import Drop, Remember, Store
 from replicator.replication.receiving import stored
+
+T = TypeVar("T")
 
 _BACKLOG = 512
 GATHER_SECONDS = 0.25
@@ -90,7 +96,18 @@ class Recorder:
         self._gathering: Timer | None = None
         self._room = asyncio.Event()
         self._room.set()
+        self._stepping = asyncio.Lock()
+        self._write_began: float | None = None
         self.failing: JournalError | None = None
+
+    def obstacle(self) -> JournalError | None:
+        """Return the hang or the error that keeps remote changes from being stored."""
+        if self._writing_seconds() >= HANG_SECONDS:
+            return hanging(self._journal.folder)
+        return self.failing
+
+    def _writing_seconds(self) -> float:
+        return 0.0 if self._write_began is None else self._clock.monotonic() - self._write_began
 
     def keep(self, effect: Store | Drop | Remember) -> None:
         """Queue the journal write for an effect."""
@@ -130,8 +147,23 @@ class Recorder:
         self._wake.set()
 
     async def room(self) -> None:
-        """Wait until the backlog is below its limit."""
-        await self._room.wait()
+        """Wait until the backlog is below its limit. Discard it if a write hangs."""
+        while not self._room.is_set():
+            patience = HANG_SECONDS - self._writing_seconds()
+            if patience <= 0:
+                self._discard_backlog()
+                return
+            with suppress(TimeoutError):
+                async with Deadline(self._clock, self._clock.monotonic() + patience):
+                    await self._room.wait()
+
+    def _discard_backlog(self) -> None:
+        origins = {store.origin for store in self._waiting}
+        if not origins <= self._torn:
+            _log.warning("remote_commits_postponed", why=str(hanging(self._journal.folder)))
+        self._torn |= origins  # rule C11 discarded
+        self._waiting = []
+        self._room.set()
 
     async def run(self) -> None:
         """Write queued work until cancelled."""
@@ -153,6 +185,18 @@ class Recorder:
 
     async def step(self) -> bool:
         """Write the queued work and one chunk of a full rewrite. Return False on error."""
+        async with self._stepping:  # A flush may overlap with the task.
+            return await self._step()
+
+    async def _written(self, write: Awaitable[T]) -> T:
+        """Await one call of the journal, and note for how long it has been running."""
+        self._write_began = self._clock.monotonic()
+        try:
+            return await write
+        finally:
+            self._write_began = None
+
+    async def _step(self) -> bool:
         if self._gathering is not None:
             self._gathering.cancel()
             self._gathering = None
@@ -163,12 +207,12 @@ class Recorder:
         commits = [store for store in batch if store.origin not in self._torn]
         try:
             for key, value in sorted(facts.items()):
-                await self._journal.remember(key, value)
+                await self._written(self._journal.remember(key, value))
             if dropped:
-                await self._journal.drop_remote(sorted(dropped))
+                await self._written(self._journal.drop_remote(sorted(dropped)))
             if commits:
                 began = self._clock.monotonic()
-                await self._journal.persist_remote(commits)
+                await self._written(self._journal.persist_remote(commits))
                 self._timed(self._clock.monotonic() - began)
             await self._store_slice()
         except JournalError as error:
@@ -190,7 +234,7 @@ class Recorder:
             return
         draft = self._draft
         if draft is None or not draft.is_valid_for(self._remotes.get(draft.remote.origin)):
-            number = await self._journal.begin_remote()
+            number = await self._written(self._journal.begin_remote())
             draft = self._draft = self._new_draft(number)
         if draft is None:
             return
@@ -200,14 +244,14 @@ class Recorder:
             await self._finish(draft, stored(remote, tuple(chunk.entries), replace=True))
         else:
             draft.position = chunk.to
-            await self._journal.draft_remote(draft.number, chunk.entries)
+            await self._written(self._journal.draft_remote(draft.number, chunk.entries))
 
     async def _finish(self, draft: _Draft, last: Store) -> None:
         # Later commits are not in the draft, so they must be stored as deltas.
         self._draft = None
         self._torn.discard(draft.remote.origin)
         try:
-            await self._journal.finish_remote(draft.number, last)
+            await self._written(self._journal.finish_remote(draft.number, last))
         except JournalError:
             self._torn.add(draft.remote.origin)
             raise

@@ -55,7 +55,7 @@ async def restore(
     ``term`` is the leader's term number, or None without leader election. ``written`` goes to the
     replica.
     """
-    journal = await Journal.open(config.state)
+    journal = await Journal.open(config.state, clock, holds_lease=term is not None)
     try:
         own, stored, empty = await _restore(journal, config.cluster, credentials.signer(), term)
         own.quota = config.limits.quota

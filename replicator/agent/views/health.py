@@ -115,9 +115,7 @@ class Health:
 
     def problems(self) -> list[Problem]:
         """Return the problems that need an operator's attention, each with a hint."""
-        found = self.publisher.problems()
-        if failing := self.recorder.failing:
-            found.append(Problem("journal_failing", failing.message, failing.cure))
+        found = self._journal_problems()
         if self.leadership is not None:
             found += self.leadership.problems()
         found += outdated_view(self.local.source.health())
@@ -142,6 +140,11 @@ class Health:
         for part in (imports.planner, imports.writer, imports.shadow, *self.reporters):
             found += [] if part is None else self._problems_of(part)
         return readable([*found, *imports.defects.problems()])
+
+    def _journal_problems(self) -> list[Problem]:
+        errors = filter(None, (self.publisher.obstacle(), self.recorder.obstacle()))
+        problems = (Problem("journal_failing", error.message, error.cure) for error in errors)
+        return list(dict.fromkeys(problems))
 
     def _problems_of(self, part: Reporter) -> list[Problem]:
         task = f"listing the problems of {type(part).__name__}"

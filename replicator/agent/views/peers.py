@@ -98,8 +98,8 @@ class PeerViews:
             return row
         if status is not None and status.state in {"connecting", "unreachable"}:
             row["unreachable_seconds"] = round(now - status.redial.since, 3)
-        if status is not None and status.error is not None:
-            row["last_error"] = cast("ErrorText", status.error.as_problem().to_json())
+        if status is not None and (error := status.obstacle()) is not None:
+            row["last_error"] = cast("ErrorText", error.as_problem().to_json())
             row["handshake"] = handshake_row(self.tls, cluster)
         return row
 

@@ -214,6 +214,7 @@ async def test_the_kubeconfig_proxy_url_is_used_despite_no_proxy(
     connection = ApiConnection.from_kubeconfig(
         write(tmp_path / "c", config), None, clock=api.clock, environ={"no_proxy": "*"}
     )
+    await connection.route()  # Threads read the files, and the fake clock would not wait for them.
     async with session_of(api, connection) as session:
         call = await start_get(session)
         exchange = await api.next()

@@ -7,7 +7,10 @@ import base64
 import contextlib
 import json
 import os
+import signal
+import socket
 import ssl
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -15,12 +18,16 @@ from typing import Any
 import pytest
 import structlog
 
+from clusters.clock import SystemClock
+from clusters.kubernetes.client import ApiSession, ApiUnreachableError, WarningLog
 from clusters.kubernetes.connection import ApiConnection
 from clusters.kubernetes.credentials import CredentialsError
 from clusters.kubernetes.kubeconfig import KubeconfigError
+from testbed.waiting import eventually
 from tests.clusters.kubernetes.certificates import Authority
 from tests.clusters.kubernetes.kubeconfigs import kubeconfig, write
 from tests.support.clock import FakeClock
+from tests.support.hangs import SystemResolver, hanging_file
 
 ENVIRON = {"PATH": os.environ.get("PATH", "")}
 
@@ -439,3 +446,95 @@ async def test_a_plugin_receives_the_exec_extension(tmp_path, clock):
     extension = {"name": "client.authentication.k8s.io/exec", "extension": {"audience": "east"}}
     config = kubeconfig({"exec": plugin}, extensions=[extension])
     assert await token_of(connect(write(tmp_path / "c", config), clock)) == "east"
+
+
+_EXITS = """
+import asyncio, os, sys
+from clusters.clock import SystemClock
+from clusters.kubernetes.connection import ApiConnection
+from clusters.threads import use_daemon_threads
+
+async def main(path, started):
+    use_daemon_threads()
+    connection = ApiConnection.from_kubeconfig(path, None, clock=SystemClock(), environ=os.environ)
+    request = asyncio.create_task(connection.route())
+    await asyncio.to_thread(lambda: print(open(started).read()))
+
+asyncio.run(main(*sys.argv[1:]))
+"""
+
+
+async def token_after_waiting(connection, clock):
+    request = asyncio.create_task(token_of(connection))
+    await clock.run_for(0.3)
+    assert request.done()
+    return request.result()
+
+
+async def test_a_hanging_token_file_keeps_the_last_token_until_it_is_rejected(tmp_path):
+    clock = FakeClock()
+    token = tmp_path / "token"
+    token.write_text("old")
+    connection = connect(write(tmp_path / "c", kubeconfig({"tokenFile": "token"})), clock)
+    route = await connection.route()
+    token.write_text("new")
+    with hanging_file(token):
+        clock.advance(60)
+        assert await token_after_waiting(connection, clock) == "old"
+        clock.advance(600)
+        assert await token_of(connection) == "old"
+        with pytest.raises(CredentialsError, match="has not responded"):
+            await connection.renew(route)
+    await eventually(lambda: connection._refresh is None)
+    assert await token_of(connection) == "new"
+
+
+async def test_a_slow_plugin_delays_no_request_and_outlasts_the_one_that_began_it(tmp_path):
+    clock = FakeClock()
+    token = tmp_path / "token"
+    token.write_text("old")
+    status = f"{{'token': open({str(token)!r}).read(), 'expirationTimestamp': '2025-12-02T06:02Z'}}"
+    code = f"import json; print(json.dumps({{'status': {status}}}))"
+    connection = connect(plugin_config(tmp_path, code), clock)
+    assert await token_of(connection) == "old"
+    token.write_text("new")
+    with hanging_file(token):
+        clock.advance(61)
+        impatient = asyncio.create_task(connection.route())
+        await clock.settle()
+        impatient.cancel()
+        assert await token_after_waiting(connection, clock) == "old"
+    await eventually(lambda: token_of(connection), lambda current: current == "new")
+
+
+async def test_the_startup_check_gives_up_on_a_hanging_kubeconfig_after_eight_seconds(tmp_path):
+    clock = FakeClock()
+    connection = connect(write(tmp_path / "c", kubeconfig({"token": "a"})), clock)
+    with hanging_file(tmp_path / "c"):
+        check = asyncio.create_task(connection.check())
+        await clock.run_for(7.9)
+        assert not check.done()
+        await clock.run_for(0.2)
+        with pytest.raises(KubeconfigError, match="has not responded"):
+            await check
+
+
+def test_a_plugin_whose_child_keeps_its_output_open_delays_no_exit(tmp_path):
+    started = tmp_path / "started"
+    os.mkfifo(started)
+    code = (
+        "import subprocess; child = subprocess.Popen(['sleep', '100']);"
+        f"open({str(started)!r}, 'w').write(str(child.pid)); child.wait()"
+    )
+    command = [sys.executable, "-c", _EXITS, plugin_config(tmp_path, code), started]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=50, check=True)
+    os.kill(int(done.stdout.split()[-1]), signal.SIGKILL)
+
+
+async def test_an_api_server_whose_name_is_not_resolved_is_blamed_on_dns(tmp_path, monkeypatch):
+    SystemResolver(monkeypatch).answers["api.test"] = socket.EAI_AGAIN
+    clock = SystemClock()
+    connection = connect(write(tmp_path / "c", kubeconfig({}, server="http://api.test")), clock)
+    async with ApiSession(connection, clock, response_timeout=30, warnings=WarningLog()) as session:
+        with pytest.raises(ApiUnreachableError, match="DNS servers"):
+            await session.call("GET", "/version", limit=100)

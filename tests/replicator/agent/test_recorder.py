@@ -292,3 +292,80 @@ async def test_a_full_backlog_is_written_at_once_so_that_links_keep_reading(reco
     await clock.settle()
     assert room.done()
     assert list(map(len, transactions)) == [1000]
+
+
+BACKLOG = 512
+
+
+class StuckOrigin(LargeOrigin):
+    """A stored origin, and a recorder whose writes of commits wait for ``disk``."""
+
+    def __init__(self):
+        super().__init__()
+        self.clock = FakeClock()
+        self.recorder = Recorder(self.journal, {self.remote.origin: self.remote}, self.clock)
+        self.disk = asyncio.Event()
+        self.changes = 0
+        persist = self.journal.persist_remote
+
+        async def stuck(commits):
+            await self.disk.wait()
+            await persist(commits)
+
+        self.journal.persist_remote = stuck
+
+    def change(self, count):
+        """Commit ``count`` changes, each of which replaces one of three addresses."""
+        for _ in range(count):
+            self.changes += 1
+            self.take(*addresses(self.changes + 3)[-3:], after=self.remote.head.stamp)
+
+
+@pytest.fixture
+async def stuck():
+    """Yield an origin whose journal began a write at the clock's current time."""
+    origin = StuckOrigin()
+    origin.take(*addresses(3))
+    assert await origin.recorder.flush()
+    origin.journal.sizes.clear()
+    running = asyncio.create_task(origin.recorder.run())
+    origin.change(BACKLOG)
+    await origin.clock.settle()
+    yield origin
+    running.cancel()
+
+
+async def test_links_wait_for_a_slow_write_and_nothing_is_rewritten(stuck):
+    stuck.change(BACKLOG)
+    room = asyncio.create_task(stuck.recorder.room())
+    await stuck.clock.run_for(4.9)
+    assert (room.done(), stuck.recorder.obstacle()) == (False, None)
+    stuck.disk.set()
+    await room
+    assert await stuck.recorder.flush()
+    assert (stuck.is_complete(), stuck.journal.sizes) == (True, [])
+
+
+async def test_a_write_of_a_minute_costs_no_rewrite_while_the_backlog_has_room(stuck):
+    stuck.change(BACKLOG - 1)
+    await stuck.clock.run_for(60)
+    await stuck.recorder.room()
+    assert "has not responded" in stuck.recorder.obstacle().message
+    stuck.disk.set()
+    assert await stuck.recorder.flush()
+    assert (stuck.is_complete(), stuck.journal.sizes) == (True, [])
+    assert stuck.recorder.obstacle() is None
+
+
+async def test_the_journal_is_whole_again_after_a_hang_that_discarded_the_backlog(stuck):
+    stuck.change(BACKLOG)
+    room = asyncio.create_task(stuck.recorder.room())
+    await stuck.clock.run_for(5.1)
+    assert room.done()
+    for _ in range(BACKLOG + 10):
+        stuck.change(1)
+        await stuck.recorder.room()
+        assert len(stuck.recorder._waiting) < BACKLOG
+    stuck.disk.set()
+    await stuck.clock.settle(100)
+    assert stuck.is_complete()

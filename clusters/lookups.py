@@ -1,0 +1,132 @@
+"""Resolves host names with the system's resolver, with at most one lookup for each name.
+
+The C library cannot cancel a lookup. A caller that gives up therefore leaves it running, and later
+callers share its result. With :func:`clusters.threads.use_daemon_threads`, no lookup waits for that
+of another name.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import structlog
+from aiohttp.abc import AbstractResolver, ResolveResult
+from aiohttp.resolver import ThreadedResolver
+
+from clusters.threads import ignore_error, result_of
+
+_FRESH_SECONDS = 0.25
+"""How long :class:`FallbackResolver` waits for a lookup before it uses the previous one."""
+_log = structlog.get_logger()
+
+
+@dataclass(slots=True)
+class _Name:
+    """What is known about one host name."""
+
+    lookup: asyncio.Task[list[ResolveResult]] | None = None
+    """The running lookup."""
+    began: float = 0.0
+    addresses: list[ResolveResult] | None = None
+    """The last answer. It outlasts silent name servers, but not the deletion of the name."""
+    failure: tuple[object, ...] | None = None
+    """The arguments of the last lookup's error, if it failed."""
+
+
+_NAMES: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, _Name]] = WeakKeyDictionary()
+
+
+def _names() -> dict[str, _Name]:
+    return _NAMES.setdefault(asyncio.get_running_loop(), {})
+
+
+def lookup_seconds(host: str) -> float:
+    """Return how long the current lookup of ``host`` has been running, or 0 if there is none."""
+    name = _names().get(host)
+    if name is None or name.lookup is None:
+        return 0.0
+    return asyncio.get_running_loop().time() - name.began
+
+
+def is_unanswered(error: OSError) -> bool:
+    """Return whether a lookup failed because no name server gave an answer."""
+    return error.errno == socket.EAI_AGAIN
+
+
+def _join(host: str) -> tuple[_Name, asyncio.Task[list[ResolveResult]]]:
+    """Return the record of ``host`` and its running lookup, which this starts if necessary."""
+    name = _names().setdefault(host, _Name())
+    if name.lookup is None:
+        name.began = asyncio.get_running_loop().time()
+        name.lookup = asyncio.create_task(_look_up(host, name))
+        name.lookup.add_done_callback(ignore_error)
+    return name, name.lookup
+
+
+async def _look_up(host: str, name: _Name) -> list[ResolveResult]:
+    try:
+        addresses = await ThreadedResolver().resolve(host, 0, socket.AF_UNSPEC)
+    except socket.gaierror as error:
+        if not is_unanswered(error):
+            name.addresses = None
+        elif name.addresses is not None and name.failure is None:
+            _log.warning("name_servers_silent", host=host)
+        name.failure = error.args
+        raise
+    finally:
+        name.lookup = None
+    name.addresses = addresses
+    name.failure = None
+    return addresses
+
+
+class Resolver(AbstractResolver):
+    """Returns current addresses of both IP families. It waits for the resolver's own timeouts."""
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_UNSPEC
+    ) -> list[ResolveResult]:
+        """Return the addresses of ``host``. Raises :class:`socket.gaierror`."""
+        del family
+        return [{**address, "port": port} for address in await self._addresses(host)]
+
+    async def _addresses(self, host: str) -> list[ResolveResult]:
+        return await result_of(_join(host)[1])
+
+    async def close(self) -> None:
+        """Do nothing: lookups outlast their callers."""
+
+
+class FallbackResolver(Resolver):
+    """Repeats the previous outcome while the name servers are slow or silent.
+
+    It is for requests that must not take as long as a lookup can, such as a Lease's renewal.
+    """
+
+    async def _addresses(self, host: str) -> list[ResolveResult]:
+        name, lookup = _join(host)
+        is_first = name.addresses is None and name.failure is None
+        if is_first:
+            return await result_of(lookup)
+        await asyncio.wait([lookup], timeout=max(0.0, _FRESH_SECONDS - lookup_seconds(host)))
+        if name.addresses is None:
+            raise socket.gaierror(*name.failure or ())
+        return name.addresses
+
+
+async def socket_addresses(host: str, port: int) -> list[tuple[Any, ...]]:
+    """Resolve with a :class:`FallbackResolver`, and return the TCP results of ``getaddrinfo``."""
+    with suppress(socket.gaierror):
+        return _numeric(host, port)
+    results = await FallbackResolver().resolve(host, port)
+    return [address for result in results for address in _numeric(result["host"], port)]
+
+
+def _numeric(address: str, port: int) -> list[tuple[Any, ...]]:
+    """Convert an IP address, which never blocks."""
+    return socket.getaddrinfo(address, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)

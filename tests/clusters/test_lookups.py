@@ -1,0 +1,70 @@
+"""Lookups of one name are shared, and those of the API server outlast silent name servers."""
+
+import asyncio
+import socket
+
+import pytest
+
+from clusters.lookups import FallbackResolver, Resolver, lookup_seconds
+from clusters.threads import use_daemon_threads
+from testbed.waiting import eventually
+from tests.support.hangs import Gate, SystemResolver
+
+
+@pytest.fixture
+def system(monkeypatch):
+    return SystemResolver(monkeypatch)
+
+
+async def resolved(resolver, host, port=443):
+    return [(result["host"], result["port"]) for result in await resolver.resolve(host, port)]
+
+
+async def test_a_name_has_one_lookup_however_many_callers_give_up(system):
+    system.answers["west.test"] = "127.0.0.2"
+    with Gate() as system.gates["west.test"]:
+        for port in range(50):
+            caller = asyncio.create_task(Resolver().resolve("west.test", port))
+            await system.gates["west.test"].reached()
+            await asyncio.sleep(0)
+            caller.cancel()
+        last = asyncio.create_task(resolved(Resolver(), "west.test", 7443))
+        await asyncio.sleep(0)
+    assert await last == [("127.0.0.2", 7443)]
+    assert system.gates["west.test"].calls == 1
+
+
+async def test_hanging_names_delay_no_other_name(system):
+    use_daemon_threads()
+    system.answers = {f"{number}.test": "127.0.0.2" for number in range(41)}
+    with Gate() as gate:
+        system.gates = {f"{number}.test": gate for number in range(40)}
+        hanging = asyncio.gather(*(Resolver().resolve(name) for name in system.gates))
+        await gate.reached(40)
+        assert await resolved(Resolver(), "40.test") == [("127.0.0.2", 443)]
+    await hanging
+
+
+async def test_the_last_addresses_outlast_silent_name_servers_until_an_answer_comes(system):
+    system.answers["api.test"] = "127.0.0.2"
+    await FallbackResolver().resolve("api.test")
+    system.answers["api.test"] = socket.EAI_AGAIN
+    assert await resolved(FallbackResolver(), "api.test") == [("127.0.0.2", 443)]
+    await eventually(lambda: not lookup_seconds("api.test"))
+    system.answers["api.test"] = "127.0.0.3"
+    with Gate() as system.gates["api.test"]:
+        assert await resolved(FallbackResolver(), "api.test") == [("127.0.0.2", 443)]
+    await eventually(lambda: not lookup_seconds("api.test"))
+    with Gate() as system.gates["api.test"]:
+        assert await resolved(FallbackResolver(), "api.test") == [("127.0.0.3", 443)]
+
+
+async def test_a_deleted_name_has_no_fallback_and_a_peers_name_never_has_one(system):
+    system.answers["api.test"] = "127.0.0.2"
+    await Resolver().resolve("api.test")
+    for error in (socket.EAI_AGAIN, socket.EAI_NONAME):
+        system.answers["api.test"] = error
+        with pytest.raises(socket.gaierror):
+            await Resolver().resolve("api.test")
+    with Gate() as system.gates["api.test"], pytest.raises(socket.gaierror, match="lookup failed"):
+        await FallbackResolver().resolve("api.test")
