@@ -208,12 +208,12 @@ def watching(
 
 def _inodes(directories: tuple[Path, ...]) -> list[tuple[int, int] | None]:
     """Return the device and inode of each directory, or None if it is inaccessible."""
-    found: list[tuple[int, int] | None] = []
+    inodes: list[tuple[int, int] | None] = []
     for directory in directories:
         try:
             status = directory.stat()
         except OSError:
-            found.append(None)
+            inodes.append(None)
         else:
-            found.append((status.st_dev, status.st_ino))
-    return found
+            inodes.append((status.st_dev, status.st_ino))
+    return inodes

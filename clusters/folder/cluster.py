@@ -174,5 +174,5 @@ class DirectoryCluster:
             raise WriteError(message, cure="set target.path", retryable=False)
         path = self._files.path_of(change)
         known = self._target.managed_signature(path)
-        found = await self._writers.run(self._files.apply_change, change, path, known)
-        await self._target.take(path, found)
+        outcome = await self._writers.run(self._files.apply_change, change, path, known)
+        await self._target.take(path, outcome)

@@ -137,7 +137,9 @@ class Folder:
     def partial(self) -> bool:
         """Whether some content is unknown, because it has been invalid or unreadable throughout."""
         failed = (file for file in self._files.values() if file.error is not None)
-        return bool(self._unreadable) or any(not (f.was_valid or f.objects) for f in failed)
+        return bool(self._unreadable) or any(
+            not (file.was_valid or file.objects) for file in failed
+        )
 
     def _problems(self) -> Iterator[str]:
         writes_hang = self._writers is not None and self._writers.hangs
@@ -178,14 +180,14 @@ class Folder:
                 due = rest if full else min(due, rest)
                 moves = await watch.wait(max(0.0, due - self._clock.monotonic()))
 
-    async def take(self, path: Path, found: ManifestFile) -> None:
+    async def take(self, path: Path, contents: ManifestFile) -> None:
         """Update the catalog after the agent itself wrote or deleted a file."""
         async with self._lock:
             file = self._files.setdefault(path, _File())
-            if found.outcome is ReadOutcome.ABSENT:
+            if contents.outcome is ReadOutcome.ABSENT:
                 self._replace_objects(path, self._files.pop(path), {})
             else:
-                self._apply_read(path, file, found)
+                self._apply_read(path, file, contents)
 
     def managed_signature(self, path: Path) -> Signature | None:
         """Return the last known signature of a file if it contains a managed object."""
@@ -266,7 +268,9 @@ class Folder:
             self._log_new_problems()
             if settled and self._missing is None:
                 # A scan of renamed files alone says nothing about the files that it skipped.
-                if not self.synced.is_set() and not any(f.unread for f in self._files.values()):
+                if not self.synced.is_set() and not any(
+                    known.unread for known in self._files.values()
+                ):
                     self.synced.set()
                 if self.uid and self._uid_lost:
                     # Restore it only after changes settle, so that `rm -r` can finish.

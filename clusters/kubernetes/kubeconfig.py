@@ -110,7 +110,7 @@ async def _read_kubeconfig(path: str, context: str | None) -> Access:
 
     use_daemon_threads()  # An auth provider may look up its issuer.
     library: Any = kube_config
-    found = _LoadedSettings()
+    loaded = _LoadedSettings()
     try:
         merger = library.KubeConfigMerger(path)
         if merger.config is None:
@@ -125,22 +125,24 @@ async def _read_kubeconfig(path: str, context: str | None) -> Access:
             )
         token_file, plugin = _extract_rotating_credentials(user, folder)
         cluster = _cluster(merger.config.value, loader.current_context)
-        extensions = {one["name"]: one.get("extension") for one in cluster.get("extensions") or ()}
+        extensions = {
+            entry["name"]: entry.get("extension") for entry in cluster.get("extensions") or ()
+        }
         inline = _extract_inline(cluster, user)
-        await loader.load_and_set(found)
+        await loader.load_and_set(loaded)
     except (ConfigException, *_LIBRARY_ERRORS) as error:
         raise KubeconfigError(f"kubeconfig {path}: {_describe(error)}", cure=_CURE) from error
-    if not found.host:
+    if not loaded.host:
         raise KubeconfigError(f"kubeconfig {path}: the cluster has no server", cure=_CURE)
     return Access(
-        found.host,
-        **(_tls(found) | inline),
-        proxy_url=found.proxy,
-        authorization=_stripped(found.api_key.get("BearerToken")),
+        loaded.host,
+        **(_tls(loaded) | inline),
+        proxy_url=loaded.proxy,
+        authorization=_stripped(loaded.api_key.get("BearerToken")),
         token_file=token_file,
         plugin=plugin,
         plugin_config=extensions.get("client.authentication.k8s.io/exec"),
-        files=tuple(Path(one) for one in merger.paths),
+        files=tuple(Path(file_name) for file_name in merger.paths),
         volatile="auth-provider" in user,
     )
 
@@ -170,7 +172,7 @@ def read_service_account(environ: Mapping[str, str], folder: Path | None = None)
 
 def _current_context(files: Iterable[dict[str, Any]]) -> str | None:
     """Return the first current-context, as kubectl does. The library would use the last."""
-    return next((name for one in files if (name := one.get("current-context"))), None)
+    return next((name for file in files if (name := file.get("current-context"))), None)
 
 
 def _give_every_context_a_user(config: dict[str, Any]) -> None:
@@ -184,7 +186,7 @@ def _give_every_context_a_user(config: dict[str, Any]) -> None:
 def _cluster(config: dict[str, Any], context: dict[str, Any]) -> dict[str, Any]:
     """Return the mutable cluster section of a context that the library has validated."""
     name = context["context"]["cluster"]
-    return next(one["cluster"].value for one in config["clusters"] if one["name"] == name)
+    return next(entry["cluster"].value for entry in config["clusters"] if entry["name"] == name)
 
 
 def _user(config: dict[str, Any], context: dict[str, Any]) -> tuple[dict[str, Any], Path]:
@@ -214,7 +216,7 @@ def _extract_rotating_credentials(
 
 def _extract_inline(cluster: dict[str, Any], user: dict[str, Any]) -> dict[str, bytes]:
     """Remove and return inline certificates and keys, dropping the paths they override."""
-    found = {}
+    decoded = {}
     for section, key, attribute in (
         (cluster, "certificate-authority", "authority"),
         (user, "client-certificate", "certificate"),
@@ -223,8 +225,8 @@ def _extract_inline(cluster: dict[str, Any], user: dict[str, Any]) -> dict[str, 
         data = section.pop(f"{key}-data", None)
         if data:
             section.pop(key, None)
-            found[attribute] = base64.b64decode(data)
-    return found
+            decoded[attribute] = base64.b64decode(data)
+    return decoded
 
 
 def _plugin(section: Mapping[str, Any], folder: Path) -> ExecPlugin:
@@ -234,18 +236,18 @@ def _plugin(section: Mapping[str, Any], folder: Path) -> ExecPlugin:
     return ExecPlugin(
         command=tuple(str(word) for word in command),
         api_version=str(section["apiVersion"]),
-        env={one["name"]: str(one["value"]) for one in section.get("env") or []},
+        env={variable["name"]: str(variable["value"]) for variable in section.get("env") or []},
         wants_cluster=bool(section.get("provideClusterInfo")),
     )
 
 
-def _tls(found: _LoadedSettings) -> dict[str, Any]:
+def _tls(loaded: _LoadedSettings) -> dict[str, Any]:
     return {
-        "authority": _path(found.ssl_ca_cert),
-        "verify": found.verify_ssl,
-        "server_name": found.tls_server_name,
-        "certificate": _path(found.cert_file),
-        "key": _path(found.key_file),
+        "authority": _path(loaded.ssl_ca_cert),
+        "verify": loaded.verify_ssl,
+        "server_name": loaded.tls_server_name,
+        "certificate": _path(loaded.cert_file),
+        "key": _path(loaded.key_file),
     }
 
 

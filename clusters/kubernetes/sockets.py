@@ -66,10 +66,14 @@ class ApiSockets:
         if now - self._checked_at < _CHECK_SECONDS:
             return
         self._checked_at = now
-        silent = [one for one in self._sockets if _silent_seconds(one) >= _SUSPECT_SECONDS]
-        for one in silent:
+        silent = [
+            connection
+            for connection in self._sockets
+            if _silent_seconds(connection) >= _SUSPECT_SECONDS
+        ]
+        for connection in silent:
             with suppress(OSError):
-                one.shutdown(socket.SHUT_RDWR)
+                connection.shutdown(socket.SHUT_RDWR)
         if silent:
             await give_way()  # A pool notices the shutdown when it reads the end of the stream.
 

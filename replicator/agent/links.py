@@ -158,7 +158,7 @@ class Links:
     def connected(self, cluster: str) -> bool:
         """Return whether a session with ``cluster`` has received its hello."""
         sessions = self._replica.sessions.values()
-        return any(s.cluster == cluster and s.peer is not None for s in sessions)
+        return any(session.cluster == cluster and session.peer is not None for session in sessions)
 
     def is_left_out(self, cluster: str) -> bool:
         """Return whether the overlay leaves out a configured peer, whose link may then be down."""
@@ -168,7 +168,7 @@ class Links:
     def round_trips(self) -> dict[str, float]:
         """Return the round-trip time in seconds of each cluster whose link has measured one."""
         sessions = self._replica.sessions.values()
-        return {one.cluster: one.rtt_ns * 1e-9 for one in sessions if one.rtt_ns}
+        return {session.cluster: session.rtt_ns * 1e-9 for session in sessions if session.rtt_ns}
 
     def clusters_by_link(self) -> dict[int, str]:
         """Return the cluster of each link, by a number that no later link has."""

@@ -221,8 +221,8 @@ class Site:
 
     def _remove_socket_file(self, path: str) -> None:
         with contextlib.suppress(FileNotFoundError):
-            found = os.lstat(path)
-            if (found.st_dev, found.st_ino) == self._socket_file:
+            file_status = os.lstat(path)
+            if (file_status.st_dev, file_status.st_ino) == self._socket_file:
                 Path(path).unlink()
 
 

@@ -292,11 +292,13 @@ class OperatorServer(Site):
         add_page(app)
         for path in compat.UNSIGNED_WRITES:
             app.router.add_post(path, _unsigned_write)
-        for one in self._operations():
-            if one.method == "GET":
-                app.router.add_get(one.path, one.handler, allow_head=one.media == JSON)
+        for operation in self._operations():
+            if operation.method == "GET":
+                app.router.add_get(
+                    operation.path, operation.handler, allow_head=operation.media == JSON
+                )
             else:
-                app.router.add_post(one.path, one.handler)
+                app.router.add_post(operation.path, operation.handler)
         # Forward other queries too, so that the remote agent explains why it rejects them.
         app.router.add_get("/v1/at/{cluster}/{name}", self._forward)
 

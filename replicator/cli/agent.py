@@ -183,10 +183,10 @@ def check_certificate(config: Config, now: datetime) -> CertificateReport:
     if report.kind != "certificate":
         message = f"tls.certificate: {tls.certificate} begins with a CA certificate"
         raise PkiError(message, cure="put the cluster's certificate first, then its chain")
-    for found in (report, check_bundle(tls.trust_bundle, now)):
-        for finding in found.findings:
+    for checked in (report, check_bundle(tls.trust_bundle, now)):
+        for finding in checked.findings:
             if is_fatal(finding):
-                message = f"{found.file}: {finding.message}"
+                message = f"{checked.file}: {finding.message}"
                 raise PkiError(message, cure=finding.cure, code=finding.code)
     own = PeerIdentity(config.domain, config.cluster)
     if report.identity != own:
@@ -198,8 +198,8 @@ def check_certificate(config: Config, now: datetime) -> CertificateReport:
 
 def _warn_of_ignored_inputs(config: Config) -> None:
     unmatched = list(unmatched_settings(config))
-    for found in unmatched:
-        warn(f"warning: {found.message}; {found.cure}")
+    for problem in unmatched:
+        warn(f"warning: {problem.message}; {problem.cure}")
     if unmatched:
         warn(
             "note: this check knows only the names in `peers`; `replicator doctor` also "

@@ -76,45 +76,50 @@ class Entry:
     def lines(self) -> list[str]:
         """Return what is wrong, the effect on clients, the evidence and the next step."""
         rest = filter(None, (self.impact, *self.details, self.cure))
-        return [self.headline(), *(f"    {one}" for one in rest)]
+        return [self.headline(), *(f"    {line}" for line in rest)]
 
 
-def entries_of(reports: Reports, found: Mapping[Finding, list[str]], now_ns: int) -> list[Entry]:
+def entries_of(
+    reports: Reports, clusters_by_finding: Mapping[Finding, list[str]], now_ns: int
+) -> list[Entry]:
     """Build the report of ``doctor``: one entry per root cause, the most harmful to clients first.
 
-    ``reports`` has each cluster's answer, and ``found`` maps each finding to the clusters that
-    report it.
+    ``reports`` has each cluster's answer, and ``clusters_by_finding`` says which clusters report
+    each finding.
     """
-    groups = group(reports, found)
+    groups = group(reports, clusters_by_finding)
     unwritten = unable_to_write(groups)
-    positions = {one.key or one: number for number, one in enumerate(found)}
+    positions = {
+        finding.key or finding: number for number, finding in enumerate(clusters_by_finding)
+    }
     ranked = []
-    for one in groups:
-        impact, words = impact_of(one, unwritten), words_of(one, reports)
-        findings = [seen.finding for seen in one.members]
+    for cause in groups:
+        impact, words = impact_of(cause, unwritten), words_of(cause, reports)
+        findings = [seen.finding for seen in cause.members]
         status = max(finding.exit_status for finding in findings)
-        scope, clusters = _place(one)
+        scope, clusters = _place(cause)
         # Blocked probes are only a warning, but the services that depend on the path may fail.
-        has_impact = (status and not one.traces) or (one.kind in _UNCERTAIN and impact)
+        has_impact = (status and not cause.traces) or (cause.kind in _UNCERTAIN and impact)
         entry = Entry(
-            code=one.evidence[0].code,
+            code=cause.evidence[0].code,
             scope=scope,
             clusters=clusters,
-            parts=_parts(one),
+            parts=_parts(cause),
             subject=words.subject,
             message=words.message,
-            since=_since(one, now_ns),
+            since=_since(cause, now_ns),
             details=list(words.details),
-            impact=_impact_text(one, impact, groups) if has_impact else "",
+            impact=_impact_text(cause, impact, groups) if has_impact else "",
             services={
-                h.name.lower(): impact[h].services.size if h in impact else 0 for h in _HARMS
+                harm.name.lower(): impact[harm].services.size if harm in impact else 0
+                for harm in _HARMS
             },
-            cure=_drain_advice(one, groups, reports, words.cure),
+            cure=_drain_advice(cause, groups, reports, words.cure),
             exit_status=status,
-            seen_in=list(dict.fromkeys(seen.observer for seen in one.members)),
+            seen_in=list(dict.fromkeys(seen.observer for seen in cause.members)),
             items=sorted({positions[finding.key or finding] for finding in findings}),
         )
-        ranked.append((_rank(one, impact, status), entry))
+        ranked.append((_rank(cause, impact, status), entry))
     return [entry for _, entry in sorted(ranked, key=lambda pair: pair[0], reverse=True)]
 
 
@@ -124,7 +129,7 @@ def _rank(cause: RootCause, impact: Impact, status: int) -> tuple[int, ...]:
     unnamed = Harm.OUTDATED if cause.kind is Kind.API_SERVER else Harm.NONE
     if cause.evidence[0].code == "leader_node_impaired":
         unnamed = Harm.AT_RISK
-    harm = max(unnamed, *impact, *(one.facts.harm for one in cause.members))
+    harm = max(unnamed, *impact, *(seen.facts.harm for seen in cause.members))
     size = impact[harm].services.size if harm in impact else 0
     is_intended = bool(cause.traces) and not status and all(map(may_be_intended, cause.traces))
     is_urgent = harm > Harm.SERVED and not is_intended
@@ -138,11 +143,11 @@ def _place(cause: RootCause) -> tuple[str, list[str]]:
     if cause.kind in PLACES:
         return cause.kind.value, [blamed]
     if cause.traces:
-        return "service", sorted({name for found in cause.traces for name in found.clusters})
+        return "service", sorted({name for trace in cause.traces for name in trace.clusters})
     if cause.kind in {Kind.UNVERIFIED, Kind.FAMILY}:
-        return "service", sorted({one.facts.cluster for one in cause.evidence})
+        return "service", sorted({seen.facts.cluster for seen in cause.evidence})
     scope = "node" if cause.evidence[0].finding.has(Trait.CLIENT_NODE) else "agent"
-    return scope, sorted({one.observer for one in cause.evidence})
+    return scope, sorted({seen.observer for seen in cause.evidence})
 
 
 def _parts(cause: RootCause) -> list[str]:
@@ -161,15 +166,15 @@ def _since(cause: RootCause, now_ns: int) -> str | None:
     """
     if cause.kind is Kind.OTHER:
         return None
-    facts = [one.facts for one in cause.evidence]
-    times = [one.since_ns for one in facts if one.since_ns]
-    times += [now_ns - int(one.seconds * 1e9) for one in facts if one.seconds]
+    facts = [seen.facts for seen in cause.evidence]
+    times = [fact.since_ns for fact in facts if fact.since_ns]
+    times += [now_ns - int(fact.seconds * 1e9) for fact in facts if fact.seconds]
     return str(min(times)) if times else None
 
 
 def _may_have_unlisted_routes(cause: RootCause, groups: list[RootCause]) -> bool:
     """Whether the services that a fault has moved could be missing from abbreviated reports."""
-    routes = (seen.facts for one in groups for seen in one.members if seen.facts.reasons)
+    routes = (seen.facts for other in groups for seen in other.members if seen.facts.reasons)
     return any(
         not route.services.exact
         or (cause.suspect.blamed in dict(route.reasons) and not route.services.is_complete)
@@ -180,7 +185,7 @@ def _may_have_unlisted_routes(cause: RootCause, groups: list[RootCause]) -> bool
 def _impact_text(cause: RootCause, impact: Impact, groups: list[RootCause]) -> str:
     if not impact:
         known = cause.kind in _BETWEEN_CLUSTERS or cause.kind in PLACES
-        if not known or any(one.facts.harm for one in cause.members):
+        if not known or any(seen.facts.harm for seen in cause.members):
             return ""
         if _may_have_unlisted_routes(cause, groups):
             return ""
@@ -204,20 +209,24 @@ def _drain_candidate(cause: RootCause, reports: Reports) -> tuple[str, str] | No
         return None
     if cause.is_dns_fault and not cause.has_lost_link:
         return None
-    for one in cause.members:
-        cluster = one.facts.cluster
-        view = reports.get(one.observer)
+    for seen in cause.members:
+        cluster = seen.facts.cluster
+        view = reports.get(seen.observer)
         is_immovable = isinstance(view, Diagnosis) and cluster in view.only_members
-        if one.facts.harm is not Harm.AT_RISK or is_immovable:
+        if seen.facts.harm is not Harm.AT_RISK or is_immovable:
             continue
-        if one.code == "traffic_to_suspect_cluster":
+        if seen.code == "traffic_to_suspect_cluster":
             return cluster, f"if {cluster} is down"
-        if one.code in {"packet_loss", "path_mtu"} and cluster == blamed:
+        if seen.code in {"packet_loss", "path_mtu"} and cluster == blamed:
             return cluster, "to move the other clusters' clients meanwhile"
         unheard = not blamed and not isinstance(reports.get(cluster), Diagnosis)
         # A drain would also move the clients of a cluster that still reaches those pods.
         is_up = any(cluster in other.answering for other in answered(reports).values())
-        if one.code == "traffic_to_silent_cluster" and (cluster == blamed or unheard) and not is_up:
+        if (
+            seen.code == "traffic_to_silent_cluster"
+            and (cluster == blamed or unheard)
+            and not is_up
+        ):
             return cluster, f"if {cluster} is down"
     return None
 
@@ -235,8 +244,10 @@ def _drain_advice(cause: RootCause, groups: list[RootCause], reports: Reports, c
     if stranded is not None and stranded.size:
         return f"{cure}; only {cluster} can serve {stranded.listed(MAX_NAMES)}"
     # The alternatives may be in a cluster that has a fault of its own.
-    others = (one for one in groups if one is not cause and one.kind in _BETWEEN_CLUSTERS)
-    if stranded is None or any(m.finding.exit_status for one in others for m in one.members):
+    others = (other for other in groups if other is not cause and other.kind in _BETWEEN_CLUSTERS)
+    if stranded is None or any(
+        seen.finding.exit_status for other in others for seen in other.members
+    ):
         return f"{cure}; `replicator impact {cluster}` shows where its traffic could go"
     if cause.kind in {Kind.LOSS, Kind.MTU} and (left := left_by_drain(cluster, reports)):
         cure, when = f"{cure}; {left}", "if those can take the load"

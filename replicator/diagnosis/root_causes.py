@@ -83,9 +83,9 @@ class RootCause:
         return [*self.evidence, *self.effects]
 
 
-def has_expired(one: Observation) -> bool:
+def has_expired(observation: Observation) -> bool:
     """Whether a finding reports an expired certificate, which its code alone does not tell."""
-    return one.finding.reason == "expired"
+    return observation.finding.reason == "expired"
 
 
 def union_of(members: Iterable[Observation], fact: str) -> Sample:

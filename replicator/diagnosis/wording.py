@@ -56,30 +56,32 @@ def _subject(suspect: Suspect) -> str:
 
 def _others(cause: RootCause) -> str:
     """Name the clusters to or from which the cluster at fault has failing connections."""
-    ends = {name for one in cause.evidence for name in one.path}
+    ends = {name for seen in cause.evidence for name in seen.path}
     return names_of(sorted(ends - {cause.suspect.blamed, ""}))
 
 
 def _is_self_reported(cause: RootCause) -> bool:
     """Whether only the blamed cluster reports the fault, so the others could be down instead."""
-    return {one.observer for one in cause.evidence} == {cause.suspect.blamed}
+    return {seen.observer for seen in cause.evidence} == {cause.suspect.blamed}
 
 
 def _lost_links(cause: RootCause) -> bool:
-    return any(one.finding.has(Trait.GONE) and one.finding.exit_status for one in cause.effects)
+    return any(seen.finding.has(Trait.GONE) and seen.finding.exit_status for seen in cause.effects)
 
 
 def _is_refused(cause: RootCause) -> bool:
-    return all(one.facts.refused for one in cause.evidence)
+    return all(seen.facts.refused for seen in cause.evidence)
 
 
 def _rejected(cause: RootCause) -> Words:
     if tls := cause.tls:
-        authorities = [one.finding for one in cause.evidence if one.finding.reason == "ca_expired"]
+        authorities = [
+            seen.finding for seen in cause.evidence if seen.finding.reason == "ca_expired"
+        ]
         if tls.needs_renewal and authorities:
             return Words(_subject(cause.suspect), authorities[0].message, authorities[0].cure)
         return Words(_subject(cause.suspect), tls.message, tls.cure, (tls.detail,))
-    lead = next((one for one in cause.evidence if has_expired(one)), cause.evidence[0])
+    lead = next((seen for seen in cause.evidence if has_expired(seen)), cause.evidence[0])
     holder = lead.observer if lead.code == "certificate_ends" else lead.path[1]
     quoted = (f"{lead.observer}: {lead.finding.message}",)
     if has_expired(lead) and cause.suspect.blamed == holder:
@@ -89,7 +91,7 @@ def _rejected(cause: RootCause) -> Words:
         return Words(f"cluster {holder}", message, cure, quoted)
     message = "the agents reject each other"
     if cause.suspect.blamed:
-        rejects = all(one.path[0] == cause.suspect.blamed for one in cause.evidence)
+        rejects = all(seen.path[0] == cause.suspect.blamed for seen in cause.evidence)
         message = f"its agent's links to {_others(cause)} are rejected"
         if rejects and lead.code in {"untrusted_peer", "certificate_refused"}:
             cure = f"check the trust bundle and the clock of {cause.suspect.blamed}, and that any "
@@ -101,7 +103,9 @@ def _rejected(cause: RootCause) -> Words:
 
 def _pods_unreachable(cause: RootCause) -> Words:
     blamed = cause.suspect.blamed
-    lead = next((one for one in cause.evidence if one.facts.cluster == blamed), cause.evidence[0])
+    lead = next(
+        (seen for seen in cause.evidence if seen.facts.cluster == blamed), cause.evidence[0]
+    )
     message, links = "pods unreachable", "the agents' link is down too"
     cure = "check the nodes at both ends, and the routes and firewalls between them"
     if blamed and _is_self_reported(cause):
@@ -112,17 +116,17 @@ def _pods_unreachable(cause: RootCause) -> Words:
         links = "its agent is silent too, so it is down or cut off"
         cure = rule_of(lead.code).step.format(blamed)
     if _is_refused(cause):
-        cure = refusal_cure(f"in {names_of(sorted(one.facts.cluster for one in cause.evidence))}")
+        cure = refusal_cure(f"in {names_of(sorted(seen.facts.cluster for seen in cause.evidence))}")
     if lead.facts.refused and cause.has_kubernetes:
         cure += f"; {NODE_PORT_HINT}"
-    if all(one.facts.recovering for one in cause.evidence):
+    if all(seen.facts.recovering for seen in cause.evidence):
         cure = lead.finding.cure
     details = [lead.facts.detail, *([links] if _lost_links(cause) else [])]
     return Words(_subject(cause.suspect), message, cure, ("; ".join(filter(None, details)),))
 
 
 def _mtu(cause: RootCause) -> Words:
-    lead = max(cause.evidence, key=lambda one: (one.finding.exit_status, one.code == "path_mtu"))
+    lead = max(cause.evidence, key=lambda seen: (seen.finding.exit_status, seen.code == "path_mtu"))
     where = f" on its paths to {_others(cause)}" if cause.suspect.blamed else ""
     message = f"full-size packets are dropped{where} (MTU black hole)"
     if _lost_links(cause):
@@ -137,7 +141,7 @@ def _mtu(cause: RootCause) -> Words:
 def _loss(cause: RootCause) -> Words:
     blamed = cause.suspect.blamed
     message = f"packet loss on its paths to {_others(cause)}" if blamed else "packet loss"
-    percent = max(one.facts.percent for one in cause.evidence)
+    percent = max(seen.facts.percent for seen in cause.evidence)
     detail = f"up to {percent}% of the probes time out"
     cure = "check the links between them, and the load and conntrack tables of the nodes"
     if blamed:
@@ -152,7 +156,7 @@ def _loss(cause: RootCause) -> Words:
         detail += f"; for lack of other endpoints, those paths stay in use for {services}"
         if any(seen.facts.crowded for seen in kept):
             detail += "; the other clusters time out too, from loss or from load"
-    elif all(one.facts.parts.size for one in cause.evidence):
+    elif all(seen.facts.parts.size for seen in cause.evidence):
         detail += f", measured only at {union_of(cause.evidence, 'parts').listed(MAX_NAMES)}"
         cure += ", and whether those pods are overloaded"
     if _lost_links(cause):
@@ -162,9 +166,9 @@ def _loss(cause: RootCause) -> Words:
 
 def _link(cause: RootCause) -> Words:
     blamed = cause.suspect.blamed
-    lead = max(cause.evidence, key=lambda one: (bool(one.facts.detail), one.finding.exit_status))
+    lead = max(cause.evidence, key=lambda seen: (bool(seen.facts.detail), seen.finding.exit_status))
     message, cure = "the agents are not connected", lead.finding.cure
-    if not any(one.finding.exit_status for one in cause.evidence):
+    if not any(seen.finding.exit_status for seen in cause.evidence):
         message = "heartbeats are late"
     elif cause.is_dns_fault:
         message = "the agents cannot connect, because DNS lookups fail or hang"
@@ -187,7 +191,9 @@ def _blocked(cause: RootCause) -> Words:
     if blamed and _is_self_reported(cause):
         message = f"no other cluster has accepted its probes ({_others(cause)})"
     elif blamed:
-        cure = next((o.finding.cure for o in cause.evidence if o.facts.cluster == blamed), cure)
+        cure = next(
+            (seen.finding.cure for seen in cause.evidence if seen.facts.cluster == blamed), cure
+        )
     return Words(_subject(cause.suspect), f"{message}, so automatic failover is off", cure)
 
 
@@ -203,14 +209,14 @@ def _until_repaired(cause: RootCause, cure: str) -> str:
 
     If traffic never moved away from the zone or node, return the finding's own advice instead.
     """
-    if all(one.facts.harm for one in cause.evidence):
+    if all(seen.facts.harm for seen in cause.evidence):
         return cause.evidence[0].finding.cure
     return f"{refusal_cure('there') if _is_refused(cause) else cure}; {RETURNS}"
 
 
 def _zone(cause: RootCause) -> Words:
     zones = _counted("zone", union_of(cause.evidence, "zones"))
-    nodes = union_of((one for one in cause.effects if one.code == "node_unreachable"), "nodes")
+    nodes = union_of((seen for seen in cause.effects if seen.code == "node_unreachable"), "nodes")
     details = (f"{_counted('node', nodes)} there",) if nodes.size else ()
     cure = _until_repaired(cause, rule_of("zone_unreachable").step)
     return Words(_subject(cause.suspect), f"{zones} unreachable", cure, details)
@@ -248,7 +254,7 @@ def _service(cause: RootCause) -> Words:
 
 def _unverified(cause: RootCause) -> Words:
     services = union_of(cause.evidence, "services")
-    clusters = sorted({one.facts.cluster for one in cause.evidence})
+    clusters = sorted({seen.facts.cluster for seen in cause.evidence})
     count = f"{'' if services.exact else 'at least '}{plural(services.size, 'service')}"
     message = f"{count} never accepted a probe there and cannot fail over alone: "
     message += services.listed(MAX_NAMES)
@@ -259,8 +265,8 @@ def _unverified(cause: RootCause) -> Words:
 
 
 def _family(cause: RootCause) -> Words:
-    lead, clusters = cause.evidence[0], sorted({one.facts.cluster for one in cause.evidence})
-    family, observers = lead.facts.family, names_of(one.observer for one in cause.evidence)
+    lead, clusters = cause.evidence[0], sorted({seen.facts.cluster for seen in cause.evidence})
+    family, observers = lead.facts.family, names_of(seen.observer for seen in cause.evidence)
     message = never_accepted(_traced_services(cause), family, lead.finding.reason, observers)
     message += f", so {consequence(family, in_use=bool(lead.facts.harm))}"
     subject = f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}"
@@ -272,8 +278,8 @@ def _other(cause: RootCause) -> Words:
     """Describe a root cause that has no wording of its own, by quoting its first findings."""
     lead = cause.evidence[0].finding
     texts: dict[str, list[str]] = {}
-    for one in cause.evidence:
-        texts.setdefault(one.finding.message, []).append(one.observer)
+    for seen in cause.evidence:
+        texts.setdefault(seen.finding.message, []).append(seen.observer)
     counts = {seen.finding.message: seen.finding.count for seen in cause.evidence}
     owners = {
         seen.finding.message: namespaces_of(seen.finding.services or seen.facts.services.names)
@@ -295,21 +301,21 @@ def _traced_services(cause: RootCause) -> str:
 
 
 def _unserved(cause: RootCause) -> Words:
-    found, clients = cause.traces[0], names_of(seen.observer for seen in cause.evidence)
+    trace, clients = cause.traces[0], names_of(seen.observer for seen in cause.evidence)
     if len({other.clusters for other in cause.traces}) > 1:  # Only idle services share an entry.
         places = names_of(sorted(name for other in cause.traces for name in other.clusters))
-        cure = f"{found.cure}; `replicator explain NAMESPACE/SERVICE` shows the exporters"
+        cure = f"{trace.cure}; `replicator explain NAMESPACE/SERVICE` shows the exporters"
         message = f"their Services select no pod in {places}, "
         message += "or none whose address can be replicated"
-        found = found._replace(message=message, cure=cure, details=())
+        trace = trace._replace(message=message, cure=cure, details=())
     errors = [seen.finding.message for seen in cause.effects if seen.finding.exit_status]
-    details = (*found.details, *errors[:1])
-    return Words(_traced_services(cause), found.sentence(clients), found.cure, details)
+    details = (*trace.details, *errors[:1])
+    return Words(_traced_services(cause), trace.sentence(clients), trace.cure, details)
 
 
 def _unprotected(cause: RootCause) -> Words:
     # A refusing port also fails its own cluster's clients, whose agent may not probe it.
-    first, *others = sorted(cause.traces, key=lambda found: found.step != Step.REFUSED)
+    first, *others = sorted(cause.traces, key=lambda trace: trace.step != Step.REFUSED)
     detail = ""
     if first.step == Step.REFUSED:
         detail = f"clients in {names_of(first.clusters)} may be failing already"
@@ -344,11 +350,11 @@ def _lost_everywhere(cause: RootCause, seen: list[Observation], reports: Reports
     cluster = seen[0].facts.cluster
     if cause.suspect.blamed not in {"", cluster}:
         return []
-    lost = {service for one in seen for service in one.facts.lost.names}
+    lost = {service for observation in seen for service in observation.facts.lost.names}
     for view in answered(reports).values():
         if cluster in view.reached and (named := view.members.get(cluster)):
-            facts = (one.facts for one in view.findings if isinstance(one, Symptom))
-            agreed = {name for one in facts if one.cluster == cluster for name in one.lost.names}
+            facts = (finding.facts for finding in view.findings if isinstance(finding, Symptom))
+            agreed = {name for fact in facts if fact.cluster == cluster for name in fact.lost.names}
             lost -= (set(named.names) if named.size == len(named.names) else lost) - agreed
     return names_in_turns(lost)[:MAX_NAMES]
 
@@ -365,34 +371,34 @@ def _consequences(cause: RootCause, reports: Reports) -> Iterator[str]:
             "if that outlasts the repair, check the nodes, routes and firewalls"
         )
     if cause.kind not in {Kind.PODS_UNREACHABLE, Kind.ZONE, Kind.NODE, Kind.SERVICE}:
-        failing = [one for one in effects if one.kind is Kind.SERVICE]
+        failing = [effect for effect in effects if effect.kind is Kind.SERVICE]
         if failing:
             parts = union_of(failing, "parts")
             which = f" ({parts.listed(MAX_NAMES)})" if parts.size else ""
             yield f"probes also fail at {union_of(failing, 'services').listed(MAX_NAMES)}{which}"
-    if unprobed := [one for one in effects if one.code == "traffic_to_suspect_cluster"]:
+    if unprobed := [effect for effect in effects if effect.code == "traffic_to_suspect_cluster"]:
         cluster, services = unprobed[0].facts.cluster, union_of(unprobed, "services")
         yield (
             f"nothing else in {cluster} answers probes, so all of it may be unreachable; "
             f"clients stay there for what cannot be probed: {services.listed()}"
         )
-    members = [one for one in effects if one.code == "traffic_to_failing_members"]
-    for cluster in sorted({one.facts.cluster for one in members}):
-        there = [one for one in members if one.facts.cluster == cluster]
+    members = [effect for effect in effects if effect.code == "traffic_to_failing_members"]
+    for cluster in sorted({member.facts.cluster for member in members}):
+        there = [member for member in members if member.facts.cluster == cluster]
         services, lost = union_of(there, "services"), _lost_everywhere(cause, there, reports)
         yield (
             f"the members of {services.listed(MAX_NAMES)} in {cluster} stay in DNS, also under the "
             f"shared name; {members_cure(cluster, union_of(there, 'parts'), lost)}"
         )
-    routes = (one for one in effects if one.code == "services_affected")
-    if listed := next((one for one in routes if one.facts.detail), None):
+    routes = (effect for effect in effects if effect.code == "services_affected")
+    if listed := next((effect for effect in routes if effect.facts.detail), None):
         yield f"{listed.facts.detail}; to move clients sooner, use replicator.dev/backend"
 
 
 def words_of(cause: RootCause, reports: Reports) -> Words:
     """Return the subject, message, advice and details that ``doctor`` shows for a root cause."""
     views = answered(reports)
-    involved = views.keys() & {name for one in cause.evidence for name in one.path}
+    involved = views.keys() & {name for seen in cause.evidence for name in seen.path}
     if involved and all(views[name].has_source_directory for name in involved):
         cause = replace(cause, has_kubernetes=False)
     words = _WORDS.get(cause.kind, _other)(cause)

@@ -100,10 +100,12 @@ class NodeAgent:
         if obstacle:
             return Report(self._clock.wall_ns(), obstacle)
         try:
-            found, direct = await count_open(self._host, agents) if count else ((), False)
+            open_connections, direct = (
+                await count_open(self._host, agents) if count else ((), False)
+            )
         except HostError as error:
             return Report(self._clock.wall_ns(), error.message)
-        return Report(self._clock.wall_ns(), "", self._closer.kept(), found, direct)
+        return Report(self._clock.wall_ns(), "", self._closer.kept(), open_connections, direct)
 
 
 async def run(namespace: str, config_map: str, address: str, port: int) -> None:

@@ -145,9 +145,9 @@ def explain(
         if isinstance(cause, ssl.SSLCertVerificationError):
             return _their_certificate(cause, attempt)
         if isinstance(cause, ssl.SSLError) and not is_defective:
-            found = _tls(cause.reason or "", attempt)
-            if found is not None:
-                return found
+            tls_error = _tls(cause.reason or "", attempt)
+            if tls_error is not None:
+                return tls_error
     if isinstance(error, TimeoutError):
         return _timed_out(attempt)
     if isinstance(error, aiohttp.InvalidURL | aiohttp.NonHttpUrlClientError):

@@ -147,26 +147,28 @@ class TlsDialer:
     ) -> WebSocketLink:
         sockets = Sockets(SMALLEST_SEGMENT if cluster in self.narrow else LINK_SEGMENT)
         answer = _DialState(f"{cluster} at {url}", self._tls.state.client, sockets)
-        found = None
+        inspection = None
         try:
             link = await self._dial(url, cluster, timeout, path, answer)
         except ReplicatorError as error:
             if path == SESSION_PATH and _suggests_tls_fault(error, answer):
-                found = await inspect(url, self._tls.credentials, own_rejection(error))
-            if found is None or not found.foreign:
+                inspection = await inspect(url, self._tls.credentials, own_rejection(error))
+            if inspection is None or not inspection.foreign:
                 raise
             if url in self._linked:
-                found = None  # The proxy's TLS settings have worked, so this is no fault of TLS.
+                inspection = (
+                    None  # The proxy's TLS settings have worked, so this is no fault of TLS.
+                )
                 raise _agent_gone(url, cluster) from error
-            if found.rejected:
+            if inspection.rejected:
                 error.cure = CURE_PROXY  # Trusting that server's CA would restore nothing.
             if isinstance(error, RefusedError) and not getattr(error, "retry_after", None):
                 raise ForeignServerError(error.message, cure=error.cure, code=error.code) from error
             raise
         finally:
             self._tls.failures.dials.pop(cluster, None)
-            if found is not None:
-                self._tls.failures.dials[cluster] = found
+            if inspection is not None:
+                self._tls.failures.dials[cluster] = inspection
         self._linked.add(url)
         return link
 
@@ -338,13 +340,13 @@ async def _check_response(
         raise TransportError(message, cure="retry; if this persists, check the peer's log")
 
 
-def _expect(expected: PeerIdentity, found: PeerIdentity, peer: str) -> None:
+def _expect(expected: PeerIdentity, actual: PeerIdentity, peer: str) -> None:
     """Raise :class:`RefusedError` unless the peer has the expected identity."""
-    if found.trust_domain != expected.trust_domain:
-        message = f"{peer} is in trust domain {found.trust_domain}, not {expected.trust_domain}"
+    if actual.trust_domain != expected.trust_domain:
+        message = f"{peer} is in trust domain {actual.trust_domain}, not {expected.trust_domain}"
         cure = "correct the peer's URL, which points to another clusterset"
         raise RefusedError(message, cure=cure, code="clusterset_mismatch")
-    if found.cluster != expected.cluster:
-        message = f"expected {peer}, but the certificate identifies {found.cluster}"
+    if actual.cluster != expected.cluster:
+        message = f"expected {peer}, but the certificate identifies {actual.cluster}"
         cure = "correct the peer's URL or name"
         raise RefusedError(message, cure=cure, code="identity_mismatch")

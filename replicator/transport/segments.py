@@ -62,10 +62,10 @@ class Sockets:
 
     def connected(self) -> socket.socket | None:
         """Return the socket that has completed the TCP handshake, if one has."""
-        for one in self._made:
+        for candidate in self._made:
             with suppress(OSError):
-                one.getpeername()
-                return one
+                candidate.getpeername()
+                return candidate
         return None
 
 
@@ -140,10 +140,10 @@ async def connect(url: str, segment: int | None, seconds: float) -> socket.socke
     loop = asyncio.get_running_loop()
     try:
         parts = urlsplit(url)
-        found = await socket_addresses(parts.hostname or "", parts.port or 443)
+        resolved = await socket_addresses(parts.hostname or "", parts.port or 443)
     except (OSError, ValueError):
         return None
-    for address in found:
+    for address in resolved:
         with suppress(OSError), ExitStack() as stack:
             connection = stack.enter_context(Sockets(segment)(address))
             connection.setblocking(False)  # noqa: FBT003 - positional only

@@ -159,15 +159,15 @@ class LiveTls:
 
     def problems(self) -> list[Problem]:
         """Report a reload that fails or hangs, and the :meth:`date_problems`."""
-        found = self._hangs()
+        problems = self._hangs()
         error = self.last_error
         if error is not None:
             what = "TLS reload failed; still using the previous certificate"
             if isinstance(error, ConfigError):
                 what = "the configuration is invalid, so the agent reloads neither settings nor "
                 what += "certificates, and could not restart"
-            found.append(Problem(error.code, f"{what}: {error.message}", error.cure))
-        return found + self.date_problems()
+            problems.append(Problem(error.code, f"{what}: {error.message}", error.cure))
+        return problems + self.date_problems()
 
     def _switch(self, state: TlsState) -> None:
         self._state = state

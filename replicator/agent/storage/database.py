@@ -231,9 +231,9 @@ class Database:
         connection.execute(f"PRAGMA wal_autocheckpoint = {_WAL_PAGES}")
         connection.execute(f"PRAGMA journal_size_limit = {_WAL_LIMIT_BYTES}")
         if self.path.stat().st_size <= _QUICK_CHECK_BYTES:
-            found = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
-            if found != "ok":
-                raise corrupt(self.path, found)
+            integrity = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
+            if integrity != "ok":
+                raise corrupt(self.path, integrity)
         if version < len(self._schema):
             self._back_up(connection, f"schema-{version}")
         # Write even if the schema is current, to detect a read-only volume at startup.

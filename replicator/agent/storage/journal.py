@@ -386,7 +386,11 @@ def _store_remotes(rows: sqlite3.Connection, commits: Sequence[Store]) -> None:
         number = _store_origin(rows, run[-1])
         if run[0].replace:
             rows.execute("DELETE FROM entries WHERE origin = ?", (number,))
-        _put(rows, f"{number}, ?, ?, ?, ?, ?", [one for commit in run for one in _entries(commit)])
+        _put(
+            rows,
+            f"{number}, ?, ?, ?, ?, ?",
+            [entry for commit in run for entry in _entries(commit)],
+        )
         rows.execute(_COLLECT, (number, max(commit.floor for commit in run)))
 
 
@@ -423,8 +427,10 @@ def _store_origin(rows: sqlite3.Connection, commit: Store) -> int:
         row,
     )
     # RETURNING would need SQLite 3.35.
-    found = rows.execute("SELECT id FROM origins WHERE cluster = ?", (commit.origin,)).fetchone()
-    number: int = found[0]
+    origin_row = rows.execute(
+        "SELECT id FROM origins WHERE cluster = ?", (commit.origin,)
+    ).fetchone()
+    number: int = origin_row[0]
     return number
 
 

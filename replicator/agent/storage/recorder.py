@@ -229,7 +229,11 @@ class Recorder:
 
     async def _store_slice(self) -> None:
         """Write the next chunk of a pending full rewrite."""
-        self._torn = {o for o in self._torn if o in self._remotes and self._remotes[o].known}
+        self._torn = {
+            cluster
+            for cluster in self._torn
+            if cluster in self._remotes and self._remotes[cluster].known
+        }
         if not self._torn:
             return
         draft = self._draft

@@ -34,14 +34,14 @@ _MAX_PER_CODE = 20
 """Maximum problems listed per code; a cluster can cause one for each service it exports."""
 
 
-def readable(found: Iterable[Problem]) -> list[Problem]:
+def readable(all_problems: Iterable[Problem]) -> list[Problem]:
     """Keep some problems of each code, from each namespace in turn, and count the rest."""
     by_code = defaultdict[Code, list[Problem]](list)
-    for one in found:
-        by_code[one.code].append(one)
+    for problem in all_problems:
+        by_code[problem.code].append(problem)
     shown, counts = list[Problem](), list[Problem]()
     for code, problems in by_code.items():
-        shown += in_turns(problems, lambda one: namespaces_of(one.services))[:_MAX_PER_CODE]
+        shown += in_turns(problems, lambda problem: namespaces_of(problem.services))[:_MAX_PER_CODE]
         if rest := len(problems[_MAX_PER_CODE:]):
             counts.append(Problem(code, f"{rest} more of this kind ({code})", count=rest))
     return shown + counts
@@ -55,14 +55,14 @@ def problem_rows(problems: Iterable[Problem], *, warnings: bool = False) -> list
 
 def outdated_view(source: ClusterHealth) -> list[Problem]:
     """Report the impact of failing watches, with the error of the one that is furthest behind."""
-    behind = [one for one in source.resources if one.outdated_seconds is not None]
+    behind = [resource for resource in source.resources if resource.outdated_seconds is not None]
     if not behind:
         return []
-    worst = max(behind, key=lambda one: one.outdated_seconds or 0.0)
+    worst = max(behind, key=lambda resource: resource.outdated_seconds or 0.0)
     message = (
         f"the agent's view of this cluster may be outdated by {spoken(worst.outdated_seconds or 0)}"
-        f" ({', '.join(one.name for one in behind)}), so local changes may not be replicated or"
-        " cause a failover"
+        f" ({', '.join(resource.name for resource in behind)}), so local changes may not be"
+        " replicated or cause a failover"
     )
     return [Problem("view_outdated", message, worst.error or "")]
 
@@ -115,31 +115,31 @@ class Health:
 
     def problems(self) -> list[Problem]:
         """Return the problems that need an operator's attention, each with a hint."""
-        found = self._journal_problems()
+        problems = self._journal_problems()
         if self.leadership is not None:
-            found += self.leadership.problems()
-        found += outdated_view(self.local.source.health())
+            problems += self.leadership.problems()
+        problems += outdated_view(self.local.source.health())
         sessions, me = self.replica.sessions.values(), self.replica.me.cluster
-        found += self.tls.problems()
-        found += self._problems_of(self.ignored)
-        found += clock_problems(clock_offsets(sessions, me))
-        found += self.replica.writers.problems(self.clock.monotonic())
-        found += self.replica.identities.problems(self.clock.monotonic())
-        found += mismatch_problems(self.replica.remotes)
-        found += self.replica.receiving.problems()
-        found += self._quotas()
-        found += self._problems_of(self.failover)
-        found += self.replica.decisions.problems(self.clock.wall_ns())
-        found += self.links.shares.problems(self.clock.monotonic())
+        problems += self.tls.problems()
+        problems += self._problems_of(self.ignored)
+        problems += clock_problems(clock_offsets(sessions, me))
+        problems += self.replica.writers.problems(self.clock.monotonic())
+        problems += self.replica.identities.problems(self.clock.monotonic())
+        problems += mismatch_problems(self.replica.remotes)
+        problems += self.replica.receiving.problems()
+        problems += self._quotas()
+        problems += self._problems_of(self.failover)
+        problems += self.replica.decisions.problems(self.clock.wall_ns())
+        problems += self.links.shares.problems(self.clock.monotonic())
         if self.links.load.shedding:
-            found.append(Problem("shedding", _SHEDDING, _SHEDDING_CURE))
+            problems.append(Problem("shedding", _SHEDDING, _SHEDDING_CURE))
         me, decisions = self.replica.me.cluster, self.replica.decisions
         if decisions.forgotten(me):
-            found.append(decisions.refusal(me).as_problem())
+            problems.append(decisions.refusal(me).as_problem())
         imports = self.local.imports
         for part in (imports.planner, imports.writer, imports.shadow, *self.reporters):
-            found += [] if part is None else self._problems_of(part)
-        return readable([*found, *imports.defects.problems()])
+            problems += [] if part is None else self._problems_of(part)
+        return readable([*problems, *imports.defects.problems()])
 
     def _journal_problems(self) -> list[Problem]:
         errors = filter(None, (self.publisher.obstacle(), self.recorder.obstacle()))
@@ -153,15 +153,15 @@ class Health:
     def _quotas(self) -> list[Problem]:
         """Report clusters near their quota, and local services that are not fully exported."""
         own, quota = self.replica.own, self.replica.own.quota
-        found = quota.problem(own.origin, own.index.use)
+        problems = quota.problem(own.origin, own.index.use)
         for origin, remote in sorted(self.replica.remotes.items()):
-            found += quota.problem(origin, remote.index.use)
+            problems += quota.problem(origin, remote.index.use)
         if own.left_out:
             message = f"quota exceeded; Services not fully exported: {len(own.left_out)}"
             cure = "export fewer endpoints, or raise limits.quota in every agent"
-            found.append(Problem(OVER_QUOTA, message, cure))
+            problems.append(Problem(OVER_QUOTA, message, cure))
         for group in names_in_turns(own.unfit):
             message = f"{group} is not fully exported: other clusters would reject part of it"
             cure = "export fewer or shorter labels and annotations in its ServiceExport"
-            found.append(Problem("unfit_export", message, cure))
-        return found
+            problems.append(Problem("unfit_export", message, cure))
+        return problems

@@ -88,8 +88,12 @@ class PeerViews:
         if session is not None:
             row["state"] = "connected"
             return row
-        closing = (one for one in self.replica.sessions.values() if one.cluster == cluster)
-        heard = [one.heard_at for one in closing if one.beat_heard_at is not None]
+        closing = (
+            candidate
+            for candidate in self.replica.sessions.values()
+            if candidate.cluster == cluster
+        )
+        heard = [candidate.heard_at for candidate in closing if candidate.beat_heard_at is not None]
         if heard and self.links.is_left_out(cluster):
             row["state"] = "not_chosen"
             return row

@@ -71,8 +71,8 @@ async def listen(host: str, port: int) -> socket.socket:
     """Create a non-blocking listening socket. Raises :class:`OSError` on failure."""
     if host == "::" and not socket.has_dualstack_ipv6():
         host = "0.0.0.0"  # noqa: S104 - all interfaces were requested, and the kernel has no IPv6
-    found = await socket_addresses(host, port)
-    family, _, _, _, address = found[0]
+    resolved = await socket_addresses(host, port)
+    family, _, _, _, address = resolved[0]
     dual = family == socket.AF_INET6 and host == "::"
     made = socket.create_server(address[:2], family=family, backlog=_BACKLOG, dualstack_ipv6=dual)
     made.setblocking(False)  # noqa: FBT003 - positional-only argument
@@ -185,13 +185,15 @@ class ConnectionLimiter:
 
     def _is_full(self) -> bool:
         if len(self._established) >= self._max_established:
-            self._established = WeakSet(one for one in self._established if not one.is_closing())
+            self._established = WeakSet(
+                connection for connection in self._established if not connection.is_closing()
+            )
         return len(self._established) >= self._max_established
 
     def enter(self, caller: Caller) -> None:
         """Register a pending connection, evicting the oldest if a limit is reached."""
         key = sender(caller.address)
-        same_address = [one for one, by in self._waiting.items() if by == key]
+        same_address = [connection for connection, by in self._waiting.items() if by == key]
         if len(same_address) >= self._max_per_address or len(self._waiting) >= self._max_pending:
             oldest = (
                 same_address[0]
