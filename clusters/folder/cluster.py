@@ -79,7 +79,8 @@ class DirectoryCluster:
     async def run(self, local: KeySink, owned: KeySink, usable: NamespaceSink = discard) -> None:
         """Watch the directories until cancelled. Every namespace is treated as existing."""
         del usable
-        self._local_sink, self._owned_sink = local, owned
+        self._local_sink = local
+        self._owned_sink = owned
         async with asyncio.TaskGroup() as group:
             if self._source is not None:
                 group.create_task(self._source.follow())

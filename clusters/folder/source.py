@@ -169,7 +169,8 @@ class Folder:
     async def follow(self) -> None:
         """Watch the directory until cancelled, waiting for it if it is missing."""
         with watching(self.root, clock=self._clock, counts=counts, recursive=True) as watch:
-            moves, due = Moves(frozenset(), more=True), 0.0
+            moves = Moves(frozenset(), more=True)
+            due = 0.0
             while True:
                 now = self._clock.monotonic()
                 full = moves.more or not moves.placed or now >= due
@@ -245,7 +246,8 @@ class Folder:
         """
         async with self._lock:
             walk = await self._find(placed, full=full)
-            now, settled = self._clock.monotonic(), True
+            now = self._clock.monotonic()
+            settled = True
             gone: list[Path] = []
             for path in sorted({*self._files, *walk.found} if full else walk.found):
                 file = self._files.setdefault(path, _File())
@@ -255,7 +257,9 @@ class Folder:
                 if seen == file.signature or (seen is GONE and unknown):
                     file.seen = None
                 elif seen != file.seen and not complete:
-                    file.seen, file.since, settled = seen, now, False
+                    file.seen = seen
+                    file.since = now
+                    settled = False
                 elif now - file.since < QUIET_SECONDS * 0.99 and not complete:
                     settled = False
                 elif seen is GONE:
@@ -303,7 +307,8 @@ class Folder:
         file.signature = read.signature
         if read.outcome is ReadOutcome.SAME:
             return
-        file.digest, file.error = read.digest, read.error
+        file.digest = read.digest
+        file.error = read.error
         if read.outcome is ReadOutcome.GOOD:
             objects, file.error = self._objects(path, read)
             self._replace_objects(path, file, objects)
@@ -335,7 +340,8 @@ class Folder:
         return objects, error
 
     def _replace_objects(self, path: Path, file: _File, objects: dict[Reference, Manifest]) -> None:
-        before, file.objects = file.objects, objects
+        before = file.objects
+        file.objects = objects
         for ref in sorted({*before, *objects}):
             holders = self._holders.setdefault(ref, set())
             (holders.add if ref in objects else holders.discard)(path)

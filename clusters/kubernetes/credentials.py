@@ -129,7 +129,8 @@ def _failed(plugin: ExecPlugin | tuple[str, ...], reason: str) -> CredentialsErr
 
 def _credential(status: Mapping[str, Any]) -> PluginCredential:
     token = status.get("token")
-    certificate, key = status.get("clientCertificateData"), status.get("clientKeyData")
+    certificate = status.get("clientCertificateData")
+    key = status.get("clientKeyData")
     if not token and not (certificate and key):
         raise ValueError("the ExecCredential has neither a token nor a certificate and key")
     expires = status.get("expirationTimestamp")

@@ -156,7 +156,8 @@ def read_service_account(environ: Mapping[str, str], folder: Path | None = None)
             "no service account: the agent is not running in a pod", cure=_POD_CURE
         )
     account = _ACCOUNT if folder is None else folder
-    token, authority = account / "token", account / "ca.crt"
+    token = account / "token"
+    authority = account / "ca.crt"
     for path in (token, authority):
         try:
             content = path.read_bytes()
@@ -207,7 +208,8 @@ def _extract_rotating_credentials(
     user: dict[str, Any], folder: Path
 ) -> tuple[Path | None, ExecPlugin | None]:
     """Remove token file and plugin from the user section and return them."""
-    token_file, plugin = user.pop("tokenFile", None), user.pop("exec", None)
+    token_file = user.pop("tokenFile", None)
+    plugin = user.pop("exec", None)
     return (
         None if token_file is None else folder / token_file,
         None if plugin is None else _plugin(plugin, folder),

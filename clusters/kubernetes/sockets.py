@@ -28,7 +28,8 @@ from clusters.clock import Clock, give_way
 from clusters.lookups import FallbackResolver
 
 DEAD_SECONDS = 7
-_IDLE_SECONDS, _PROBE_SECONDS = 2, 1
+_IDLE_SECONDS = 2
+_PROBE_SECONDS = 1
 _SUSPECT_SECONDS = 4.5
 """A connection that has been silent for this long has missed three probes."""
 _CHECK_SECONDS = 0.25

@@ -189,12 +189,14 @@ class Links:
         Reselection waits until the agent may publish (``settled``) and has published its first
         head, which depends on the initially selected peers.
         """
-        now, own = self._clock.monotonic(), self._replica.own
+        now = self._clock.monotonic()
+        own = self._replica.own
         self._check_certificates(now)
         if now < self._review_at or not settled or own.head is None:
             return
         self._review_at = now + _REVIEW_SECONDS
-        previous, sessions = self.overlay.chosen, self._replica.sessions.values()
+        previous = self.overlay.chosen
+        sessions = self._replica.sessions.values()
         failed = (name for name, status in self.peers.items() if status.error is not None)
         lost = {name for name in failed if not self.connected(name)}
         for number in self.overlay.review(others, sessions, lost):
@@ -248,16 +250,21 @@ class Links:
             reason = _reason_of(ends)
         finally:
             del self._running[number]
-            now, session = self._clock.monotonic(), self._replica.sessions[number]
-            rejected, status = session.rejected is not None, self.peers.get(cluster)
+            now = self._clock.monotonic()
+            session = self._replica.sessions[number]
+            rejected = session.rejected is not None
+            status = self.peers.get(cluster)
             if status is not None and (session.keepalive_at or session.beat_heard_at) is not None:
                 status.connected_once = True
                 status.redial.linked(session.heard_at, session.rtt_ns * 1e-9, rejected=rejected)
-                status.state, status.error = "connecting", None
+                status.state = "connecting"
+                status.error = None
             if status is not None and session.rejected is not None:
-                status.state, status.error = "refused", session.rejected
+                status.state = "refused"
+                status.error = session.rejected
             elif status is not None and self.is_left_out(cluster):
-                status.state, status.error = "not_chosen", None
+                status.state = "not_chosen"
+                status.error = None
             elif status is not None and status.state == "not_chosen":
                 status.state = "never_connected"
             self._perform(self._replica.close_session(number, now))
@@ -268,7 +275,8 @@ class Links:
 
     def _log_link_event(self, event: str, cluster: str, **fields: str) -> None:
         """Log a link event, rate-limited because a link may flap indefinitely."""
-        now, slots = self._clock.monotonic(), range(1, MOST_TOLD + 1)
+        now = self._clock.monotonic()
+        slots = range(1, MOST_TOLD + 1)
         slot = next((slot for slot in slots if self._log_limiter.due((cluster, slot), now)), None)
         if slot == MOST_TOLD:
             fields["more"] = (
@@ -278,15 +286,20 @@ class Links:
             _log.info(event, peer=cluster, **fields)
 
     async def _read(self, number: int, link: Link) -> None:
-        session, opened, size = self._replica.sessions[number], False, 0
+        session = self._replica.sessions[number]
+        opened = False
+        size = 0
         while True:
             frame = await link.receive()
             await self._pacer.turn()
-            now, wall_ns = self._clock.monotonic(), self._clock.wall_ns()
+            now = self._clock.monotonic()
+            wall_ns = self._clock.wall_ns()
             self._perform(self._replica.receive(number, frame, now, wall_ns))
-            cluster, ended = link.identity.cluster, self._clock.monotonic()
+            cluster = link.identity.cluster
+            ended = self._clock.monotonic()
             if not opened and session.peer is not None and not session.closing:
-                opened, by = True, self._replica.me.cluster if link.dialled else cluster
+                opened = True
+                by = self._replica.me.cluster if link.dialled else cluster
                 self._log_link_event("link_opened", cluster, dialled_by=by)
             if rest := self.shares.took(cluster, now, ended):
                 await self._clock.sleep(rest)
@@ -302,7 +315,8 @@ class Links:
             running.wake.clear()
             began = self._clock.monotonic()
             while frames := self._replica.pull(number):
-                cluster, ended = running.link.identity.cluster, self._clock.monotonic()
+                cluster = running.link.identity.cluster
+                ended = self._clock.monotonic()
                 rest = self.shares.took(cluster, began, ended)
                 await running.link.send(*frames)
                 if not (rest or session.ready or session.has_outbox):
@@ -329,7 +343,8 @@ class Links:
 
     async def _wait_if_not_due(self, status: PeerStatus) -> bool:
         """Wait and return True if no dial is due; otherwise return False immediately."""
-        cluster, now = status.peer.cluster, self._clock.monotonic()
+        cluster = status.peer.cluster
+        now = self._clock.monotonic()
         if status.dialled or self.connected(cluster):
             await self._links_changed.wait()
         elif now < status.rest_until:
@@ -337,7 +352,8 @@ class Links:
         elif self._replica.decisions.forgotten(cluster):
             await self._clock.sleep(REDIAL_SECONDS)
         elif self.is_left_out(cluster):
-            status.state, status.error = "not_chosen", None
+            status.state = "not_chosen"
+            status.error = None
             await self._overlay_changed.wait()
         else:
             # A newly selected peer stays ``not_chosen``, and is no fault, until an attempt fails.
@@ -345,7 +361,8 @@ class Links:
         return True
 
     async def _dial(self, status: PeerStatus, dialer: Dialer) -> Link | None:
-        peer, now = status.peer, self._clock.monotonic()
+        peer = status.peer
+        now = self._clock.monotonic()
         try:
             link = await dialer.dial(peer.url, peer.cluster, status.redial.timeout)
         except ForeignServerError as error:

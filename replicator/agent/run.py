@@ -37,7 +37,9 @@ async def run(
 
     ``health`` is the process's health server, if it is already running.
     """
-    agent, local, config = parts.agent, parts.local, parts.config
+    agent = parts.agent
+    local = parts.local
+    config = parts.config
     links = agent.links
     async with contextlib.AsyncExitStack() as stack:
         stack.push_async_callback(parts.journal.close)
@@ -65,7 +67,8 @@ async def run(
 
 def _auxiliary_tasks(parts: Parts, dialer: Dialer) -> Works:
     """Return the tasks that restart after an error instead of ending the agent."""
-    keep, views = parts.local.imports.defects.keep, parts.views
+    keep = parts.local.imports.defects.keep
+    views = parts.views
     return [
         keep("reloading certificates", partial(parts.tls.run, parts.clock)),
         keep("logging warnings", partial(views.health.ignored.log, parts.clock)),

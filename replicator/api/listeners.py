@@ -41,7 +41,8 @@ from replicator.transport.overload.connection_limiter import (
 LEADER_PATH = "/leaderz"
 _PROBE_SECONDS = 1.0
 _BACKLOG = 128
-_MAX_CONNECTIONS, _REQUEST_SECONDS = 128, 10.0
+_MAX_CONNECTIONS = 128
+_REQUEST_SECONDS = 10.0
 
 _GRACE_SECONDS = 1.0
 _READ_ONLY = ("GET", "HEAD")

@@ -53,7 +53,8 @@ from replicator.errors import ConfigError, InputError, NotFoundError, Replicator
 from replicator.formats import Json
 from replicator.origins.decisions import ADMITTED, STALE, parse, subject_of
 
-_BODY_LIMIT, _BODY_SECONDS = 8192, 5.0
+_BODY_LIMIT = 8192
+_BODY_SECONDS = 5.0
 _DECISION_CURE = "send a decision signed with an operator key, or use the replicator CLI"
 _PATHS = "/v1/status, or /openapi.json for all paths"
 _OTHER_SITES = frozenset({"cross-site", "same-site"})
@@ -272,7 +273,8 @@ class OperatorServer(Site):
             yield of_query(f"/v1/{name}", query, self._document)
             if query.remote_allowed:
                 yield of_query(f"/v1/at/{{{AT.name}}}/{name}", query, self._forward)
-        decide, release = decision_handler(self._views), release_handler(self._views)
+        decide = decision_handler(self._views)
+        release = release_handler(self._views)
         summary = "Stream committed endpoint changes as server-sent events."
         follow = Operation("/v1/watch", self._watch, summary, ChangeEvent, SELECTION)
         yield replace(follow, media="text/event-stream", headers=(PLACE,))

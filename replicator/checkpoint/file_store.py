@@ -30,7 +30,8 @@ class FileStore:
 
     def __init__(self, directory: Path, owner: str) -> None:
         """``owner`` is ``CLUSTERSET/CLUSTER``."""
-        self._path, self._owner = directory / _FILE, owner
+        self._path = directory / _FILE
+        self._owner = owner
         self._aside = directory / f"{_FILE}.discarded"
         self.name = str(self._path)
         self._warning: Problem | None = None

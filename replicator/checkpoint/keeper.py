@@ -135,7 +135,8 @@ class Keeper:
 
     def problems(self) -> list[Problem]:
         """Report a checkpoint that cannot be read or written, starting with the impact."""
-        error, warnings = self.failing, self._file.problems() if self._file else []
+        error = self.failing
+        warnings = self._file.problems() if self._file else []
         if error is None:
             return warnings
         code: Code = error.code if isinstance(error, CheckpointError) else "checkpoint_failing"
@@ -185,7 +186,8 @@ class Keeper:
             self._stored = Checkpoint()
             self._stored = decode(await self._store.read(), self._owner)
             self._subject.merge(self._stored, health=not self._ever_read)
-            self._read_due, self._ever_read = now + _AUDIT_SECONDS, True
+            self._read_due = now + _AUDIT_SECONDS
+            self._ever_read = True
             self.restored.set()
         wanted = self._subject.capture()
         if wanted == self._stored:
@@ -195,10 +197,12 @@ class Keeper:
         if not self._subject.leads:
             return True
         # A write that fails or is cancelled may still have been applied.
-        due, self._read_due = self._read_due, -inf
+        due = self._read_due
+        self._read_due = -inf
         if not await self._store.write(entries):
             return False
-        self._stored, self._read_due = wanted, due
+        self._stored = wanted
+        self._read_due = due
         return True
 
     def _encode(self, wanted: Checkpoint) -> Mapping[str, bytes]:

@@ -23,7 +23,8 @@ async def lock_source(directory: Path, held: ExitStack, clock: Clock, stop: asyn
 
     Returns False if ``stop`` is set first. Raises :class:`ConfigError` if locking is impossible.
     """
-    path, logged = directory / LOCK_FILE, False
+    path = directory / LOCK_FILE
+    logged = False
     while not stop.is_set():
         try:
             held.callback(os.close, await asyncio.to_thread(_locked, path))

@@ -94,7 +94,8 @@ def entries_of(
     }
     ranked = []
     for cause in groups:
-        impact, words = impact_of(cause, unwritten), words_of(cause, reports)
+        impact = impact_of(cause, unwritten)
+        words = words_of(cause, reports)
         findings = [seen.finding for seen in cause.members]
         status = max(finding.exit_status for finding in findings)
         scope, clusters = _place(cause)
@@ -250,5 +251,6 @@ def _drain_advice(cause: RootCause, groups: list[RootCause], reports: Reports, c
     ):
         return f"{cure}; `replicator impact {cluster}` shows where its traffic could go"
     if cause.kind in {Kind.LOSS, Kind.MTU} and (left := left_by_drain(cluster, reports)):
-        cure, when = f"{cure}; {left}", "if those can take the load"
+        cure = f"{cure}; {left}"
+        when = "if those can take the load"
     return f"{cure}; {when}, run `replicator drain {cluster}`"

@@ -106,7 +106,8 @@ def _pods_unreachable(cause: RootCause) -> Words:
     lead = next(
         (seen for seen in cause.evidence if seen.facts.cluster == blamed), cause.evidence[0]
     )
-    message, links = "pods unreachable", "the agents' link is down too"
+    message = "pods unreachable"
+    links = "the agents' link is down too"
     cure = "check the nodes at both ends, and the routes and firewalls between them"
     if blamed and _is_self_reported(cause):
         message = f"cannot reach the pods of any other cluster ({_others(cause)})"
@@ -167,7 +168,8 @@ def _loss(cause: RootCause) -> Words:
 def _link(cause: RootCause) -> Words:
     blamed = cause.suspect.blamed
     lead = max(cause.evidence, key=lambda seen: (bool(seen.facts.detail), seen.finding.exit_status))
-    message, cure = "the agents are not connected", lead.finding.cure
+    message = "the agents are not connected"
+    cure = lead.finding.cure
     if not any(seen.finding.exit_status for seen in cause.evidence):
         message = "heartbeats are late"
     elif cause.is_dns_fault:
@@ -187,7 +189,8 @@ def _link(cause: RootCause) -> Words:
 
 def _blocked(cause: RootCause) -> Words:
     blamed = cause.suspect.blamed
-    message, cure = "no probe has been accepted", cause.evidence[0].finding.cure
+    message = "no probe has been accepted"
+    cure = cause.evidence[0].finding.cure
     if blamed and _is_self_reported(cause):
         message = f"no other cluster has accepted its probes ({_others(cause)})"
     elif blamed:
@@ -223,7 +226,8 @@ def _zone(cause: RootCause) -> Words:
 
 
 def _node(cause: RootCause) -> Words:
-    nodes, zones = union_of(cause.evidence, "nodes"), union_of(cause.evidence, "zones")
+    nodes = union_of(cause.evidence, "nodes")
+    zones = union_of(cause.evidence, "zones")
     message = f"{_counted('node', nodes)} unreachable"
     if zones.size == 1 and (zone := _counted("zone", zones)):
         message = f"{_counted('node', nodes)} in {zone} unreachable"
@@ -235,7 +239,8 @@ def _node(cause: RootCause) -> Words:
 
 def _service(cause: RootCause) -> Words:
     evidence = cause.evidence
-    services, parts = union_of(evidence, "services"), union_of(evidence, "parts")
+    services = union_of(evidence, "services")
+    parts = union_of(evidence, "parts")
     names = services.listed(MAX_NAMES)
     which = f" ({parts.listed(MAX_NAMES)})" if parts.size else ""
     message = f"{names} no longer {'accepts' if services.size == 1 else 'accept'} probes"
@@ -265,8 +270,10 @@ def _unverified(cause: RootCause) -> Words:
 
 
 def _family(cause: RootCause) -> Words:
-    lead, clusters = cause.evidence[0], sorted({seen.facts.cluster for seen in cause.evidence})
-    family, observers = lead.facts.family, names_of(seen.observer for seen in cause.evidence)
+    lead = cause.evidence[0]
+    clusters = sorted({seen.facts.cluster for seen in cause.evidence})
+    family = lead.facts.family
+    observers = names_of(seen.observer for seen in cause.evidence)
     message = never_accepted(_traced_services(cause), family, lead.finding.reason, observers)
     message += f", so {consequence(family, in_use=bool(lead.facts.harm))}"
     subject = f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}"
@@ -301,7 +308,8 @@ def _traced_services(cause: RootCause) -> str:
 
 
 def _unserved(cause: RootCause) -> Words:
-    trace, clients = cause.traces[0], names_of(seen.observer for seen in cause.evidence)
+    trace = cause.traces[0]
+    clients = names_of(seen.observer for seen in cause.evidence)
     if len({other.clusters for other in cause.traces}) > 1:  # Only idle services share an entry.
         places = names_of(sorted(name for other in cause.traces for name in other.clusters))
         cure = f"{trace.cure}; `replicator explain NAMESPACE/SERVICE` shows the exporters"
@@ -377,7 +385,8 @@ def _consequences(cause: RootCause, reports: Reports) -> Iterator[str]:
             which = f" ({parts.listed(MAX_NAMES)})" if parts.size else ""
             yield f"probes also fail at {union_of(failing, 'services').listed(MAX_NAMES)}{which}"
     if unprobed := [effect for effect in effects if effect.code == "traffic_to_suspect_cluster"]:
-        cluster, services = unprobed[0].facts.cluster, union_of(unprobed, "services")
+        cluster = unprobed[0].facts.cluster
+        services = union_of(unprobed, "services")
         yield (
             f"nothing else in {cluster} answers probes, so all of it may be unreachable; "
             f"clients stay there for what cannot be probed: {services.listed()}"
@@ -385,7 +394,8 @@ def _consequences(cause: RootCause, reports: Reports) -> Iterator[str]:
     members = [effect for effect in effects if effect.code == "traffic_to_failing_members"]
     for cluster in sorted({member.facts.cluster for member in members}):
         there = [member for member in members if member.facts.cluster == cluster]
-        services, lost = union_of(there, "services"), _lost_everywhere(cause, there, reports)
+        services = union_of(there, "services")
+        lost = _lost_everywhere(cause, there, reports)
         yield (
             f"the members of {services.listed(MAX_NAMES)} in {cluster} stay in DNS, also under the "
             f"shared name; {members_cure(cluster, union_of(there, 'parts'), lost)}"

@@ -39,8 +39,11 @@ class NodeAgent:
     def __init__(
         self, host: Host, closer: Closer, watch: OrderWatch, clock: Clock, metrics: NodeMetrics
     ) -> None:
-        self._host, self._closer, self._watch = host, closer, watch
-        self._clock, self._metrics = clock, metrics
+        self._host = host
+        self._closer = closer
+        self._watch = watch
+        self._clock = clock
+        self._metrics = metrics
         self._obstacle = "its node agent is starting"
         self._proxy_obstacle = ""
         """The error of the last data plane check, after the node had met the prerequisites."""
@@ -110,7 +113,9 @@ class NodeAgent:
 
 async def run(namespace: str, config_map: str, address: str, port: int) -> None:
     """Run until SIGTERM or SIGINT, and remove the node's rules."""
-    clock, metrics, stop = SystemClock(), NodeMetrics(), asyncio.Event()
+    clock = SystemClock()
+    metrics = NodeMetrics()
+    stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     use_daemon_threads()

@@ -23,7 +23,11 @@ ANSWER_SECONDS = 5.0
 HIGH_WATER = 64 << 10
 """Number of buffered bytes at which :meth:`Link.send` blocks until the peer reads."""
 
-NORMAL, GOING_AWAY, ONLY_BINARY, TOO_BIG, FAILED = 1000, 1001, 1003, 1009, 1011
+NORMAL = 1000
+GOING_AWAY = 1001
+ONLY_BINARY = 1003
+TOO_BIG = 1009
+FAILED = 1011
 """WebSocket close codes (RFC 6455, section 7.4.1) in use here."""
 
 

@@ -61,7 +61,8 @@ _CURE_STALL = (
     "check that its agent is running and has CPU time, and the packet loss and MTU behind any load "
     "balancer"
 )
-_EXPIRED, _NOT_YET = 10, 9
+_EXPIRED = 10
+_NOT_YET = 9
 _NO_ISSUER = frozenset({2, 18, 19, 20, 21, 27})
 
 

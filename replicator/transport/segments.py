@@ -33,7 +33,8 @@ _PADDING_HEADER = "Replicator-Padding"
 _HEADER_BYTES = 3000
 _MOST_PADDING = 9216
 """The largest common jumbo frame."""
-_STALL_SECONDS, _STALL_ROUND_TRIPS = 3.0, 8
+_STALL_SECONDS = 3.0
+_STALL_ROUND_TRIPS = 8
 _TCP_INFO = struct.Struct("=68xI12xI")
 """``tcpi_rtt`` and ``tcpi_advmss`` of Linux's ``struct tcp_info``."""
 _ETHERNET_SEGMENT = 1460
@@ -112,7 +113,8 @@ async def exchange_padding(
     connection = await connect(url, segment, _STALL_SECONDS + rtt)
     if connection is None:
         return Exchange.FAILED
-    request, writer = padding_request(_info(connection)[1] or _ETHERNET_SEGMENT), None
+    request = padding_request(_info(connection)[1] or _ETHERNET_SEGMENT)
+    writer = None
     try:
         async with asyncio.timeout(_STALL_SECONDS + _STALL_ROUND_TRIPS * rtt):
             reader, writer = await asyncio.open_connection(

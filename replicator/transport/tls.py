@@ -49,7 +49,8 @@ def build(
 ) -> TlsState:
     """Validate ``contents`` and build new contexts. Raises :class:`PkiError` on failure."""
     credentials = load(files, contents, identity, now, any_date=any_date)
-    server, client = server_context(credentials), client_context(credentials)
+    server = server_context(credentials)
+    client = client_context(credentials)
     return TlsState(credentials, server, client, padding_context(credentials))
 
 
@@ -131,13 +132,16 @@ class LiveTls:
             self._set_revoked(self._settings().refused)
             contents = self._read()
             if contents == self._contents:
-                self._failed, self.last_error = None, None
+                self._failed = None
+                self.last_error = None
                 return False
             state = build(self._files, contents, self._identity, self.now())
         except (ConfigError, PkiError) as error:
             self._reload_failed(contents, error)
             return False
-        self._contents, self._failed, self.last_error = contents, None, None
+        self._contents = contents
+        self._failed = None
+        self.last_error = None
         _log.info("tls_reloaded", expires_at=state.credentials.expires_at.isoformat())
         state.credentials.refused.matched.update(self.refused.matched)
         self._switch(state)

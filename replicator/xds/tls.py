@@ -20,7 +20,9 @@ class ServerTls:
     """Server credentials that follow their files. Unusable files at startup raise PkiError."""
 
     def __init__(self, certificate: Path, key: Path, client_ca: Path | None) -> None:
-        self._certificate, self._key, self._client_ca = certificate, key, client_ca
+        self._certificate = certificate
+        self._key = key
+        self._client_ca = client_ca
         self._loaded: _Contents | None = None
         self._failures: list[Problem] = []
         contents = self._read()

@@ -277,6 +277,7 @@ class Database:
             self._migrate(connection, 0)
 
     def _close(self) -> None:
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             connection.close()

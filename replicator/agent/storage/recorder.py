@@ -61,7 +61,8 @@ class _Draft:
         """Return whether the draft is still consistent with ``remote``."""
         if remote is not self.remote or remote.head is None:
             return False
-        epoch, floor = remote.head.epoch, remote.head.floor
+        epoch = remote.head.epoch
+        floor = remote.head.floor
         same = (epoch, remote.replacements) == (self.epoch, self.replacements)
         return same and floor <= self.first
 
@@ -200,9 +201,12 @@ class Recorder:
         if self._gathering is not None:
             self._gathering.cancel()
             self._gathering = None
-        batch, self._waiting = self._waiting, []
-        facts, self._facts = self._facts, {}
-        dropped, self._dropped = self._dropped, set()
+        batch = self._waiting
+        self._waiting = []
+        facts = self._facts
+        self._facts = {}
+        dropped = self._dropped
+        self._dropped = set()
         self._room.set()
         commits = [store for store in batch if store.origin not in self._torn]
         try:

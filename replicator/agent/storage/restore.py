@@ -101,7 +101,8 @@ async def _replica(  # noqa: PLR0913 - injected dependencies
     *,
     written: Written,
 ) -> Replica:
-    allowed, quota = config.allowed, config.limits.quota
+    allowed = config.allowed
+    quota = config.limits.quota
 
     def new_remote(origin: Origin) -> RemoteOrigin:
         return RemoteOrigin(origin, allowed.of(origin), quota)
@@ -188,7 +189,8 @@ def restore_remotes(
     for state in states:
         remote = new_remote(state.cluster)
         try:
-            head, record = decode_stored_head(state.head), None
+            head = decode_stored_head(state.head)
+            record = None
             if isinstance(head, LegacyHead):
                 # Peers cannot verify this head, so it gets no record and is not relayed. Epoch 0
                 # lets any head of the upgraded cluster replace it, even after a lost disk.

@@ -39,7 +39,8 @@ def readable(all_problems: Iterable[Problem]) -> list[Problem]:
     by_code = defaultdict[Code, list[Problem]](list)
     for problem in all_problems:
         by_code[problem.code].append(problem)
-    shown, counts = list[Problem](), list[Problem]()
+    shown = list[Problem]()
+    counts = list[Problem]()
     for code, problems in by_code.items():
         shown += in_turns(problems, lambda problem: namespaces_of(problem.services))[:_MAX_PER_CODE]
         if rest := len(problems[_MAX_PER_CODE:]):
@@ -119,7 +120,8 @@ class Health:
         if self.leadership is not None:
             problems += self.leadership.problems()
         problems += outdated_view(self.local.source.health())
-        sessions, me = self.replica.sessions.values(), self.replica.me.cluster
+        sessions = self.replica.sessions.values()
+        me = self.replica.me.cluster
         problems += self.tls.problems()
         problems += self._problems_of(self.ignored)
         problems += clock_problems(clock_offsets(sessions, me))
@@ -133,7 +135,8 @@ class Health:
         problems += self.links.shares.problems(self.clock.monotonic())
         if self.links.load.shedding:
             problems.append(Problem("shedding", _SHEDDING, _SHEDDING_CURE))
-        me, decisions = self.replica.me.cluster, self.replica.decisions
+        me = self.replica.me.cluster
+        decisions = self.replica.decisions
         if decisions.forgotten(me):
             problems.append(decisions.refusal(me).as_problem())
         imports = self.local.imports
@@ -152,7 +155,8 @@ class Health:
 
     def _quotas(self) -> list[Problem]:
         """Report clusters near their quota, and local services that are not fully exported."""
-        own, quota = self.replica.own, self.replica.own.quota
+        own = self.replica.own
+        quota = self.replica.own.quota
         problems = quota.problem(own.origin, own.index.use)
         for origin, remote in sorted(self.replica.remotes.items()):
             problems += quota.problem(origin, remote.index.use)

@@ -84,7 +84,8 @@ async def _readable(listening: socket.socket) -> None:
 
     ``loop.sock_accept`` is avoided because it loses a connection that arrives during cancellation.
     """
-    loop, ready = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    ready = asyncio.Event()
     loop.add_reader(listening, ready.set)
     try:
         await ready.wait()
@@ -130,7 +131,9 @@ class ConnectionLimiter:
 
         New connections are closed immediately while ``inside`` connections are established.
         """
-        self._max_pending, self._max_per_address, self._seconds = most, most_of_one, seconds
+        self._max_pending = most
+        self._max_per_address = most_of_one
+        self._seconds = seconds
         self._max_established = inside
         self._waiting: dict[Caller, str] = {}
         """Pending connections and their address keys, oldest first."""
