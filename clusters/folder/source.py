@@ -174,8 +174,9 @@ class Folder:
             while True:
                 now = self._clock.monotonic()
                 full = moves.more or not moves.placed or now >= due
-                for key in self._defects() if full else ():
-                    self._notify(self.catalog.reread(key))
+                if full:
+                    for key in self._defects():
+                        self._notify(self.catalog.reread(key))
                 settled = await self._scan(moves.placed, full=full)
                 rest = now + (RESCAN_SECONDS if settled else QUIET_SECONDS)
                 due = rest if full else min(due, rest)
@@ -350,8 +351,9 @@ class Folder:
                 first = min(holders)
                 held = objects if first == path else self._files[first].objects
                 touched = self.catalog.upsert(held[ref])
-                for error in () if file.error else touched.errors:
-                    _log.warning("folder_problem", detail=f"{first}: {error}")
+                if not file.error:
+                    for error in touched.errors:
+                        _log.warning("folder_problem", detail=f"{first}: {error}")
                 self._notify(touched)
             else:
                 del self._holders[ref]

@@ -192,7 +192,8 @@ def _rows(groups: Mapping[Group, int], cluster: str, service: str) -> list[OpenC
         name = str(group.service)
         stay = group.stay
         if service in map(str, group.sharing):
-            name, stay = service, stay and f"shared with {name}: {stay}"
+            stay = stay and f"shared with {name}: {stay}"
+            name = service
         if cluster in {"", group.cluster} and service in {"", name}:
             totals[name, group.cluster, stay, group.awaited] += connections
     return [

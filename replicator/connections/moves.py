@@ -41,7 +41,8 @@ class Moves:
         drained = frozenset(
             [name for name, condition in inputs.conditions.items() if condition.drained]
         )
-        self.drained, self.newly_drained = drained, drained - self.drained
+        self.newly_drained = drained - self.drained
+        self.drained = drained
 
     def restore(self, address: str, cluster: str) -> None:
         """Accept a previous leader's running delay as evidence, unless a drain explains it."""

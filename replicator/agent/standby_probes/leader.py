@@ -133,7 +133,8 @@ class StandbyDial(RemoteDial):
         standby = _Standby(link)
         self._standbys.append(standby)
         try:
-            code, reason = NORMAL, await self._receive(standby)
+            reason = await self._receive(standby)
+            code = NORMAL
         except TimeoutError:
             code = NORMAL
             reason = "silent"

@@ -48,8 +48,9 @@ async def _results(
                     raise
             finally:
                 await world.stop()
-                for region in script.regions if report else ():
-                    world.save_log(region, Path(f"{report}/{region}.log"))
+                if report:
+                    for region in script.regions:
+                        world.save_log(region, Path(f"{report}/{region}.log"))
     raise typer.Exit(_SIGNALLED + (interruption.number or 0))
 
 
