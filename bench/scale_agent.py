@@ -104,7 +104,9 @@ class _Instruments:
         _report(
             cpu_seconds=round(process_time(), 2),
             wall_seconds=round(monotonic() - began, 1),
-            elements=sum(len(one.elements) - one.index.hidden for one in parts.others.remotes()),
+            elements=sum(
+                len(one.elements) - one.index.hidden for one in parts.remote_view.remotes()
+            ),
             profile_seconds={name: round(seconds, 2) for name, seconds in ranked[:25]},
         )
         while not _has_all_targets(parts):  # noqa: ASYNC110 - the prober has no such event
@@ -116,13 +118,13 @@ def _has_all_targets(parts: Parts) -> bool:
     """Whether the prober, which reads a few endpoints per tick, has caught up with replication."""
     monitors = parts.failover.prober.monitors
     complete = {name for name, one in monitors.items() if one._reader.is_complete}  # noqa: SLF001
-    return complete >= parts.others.expected()
+    return complete >= parts.remote_view.expected()
 
 
 def _joined(parts: Parts) -> bool:
     """Whether every peer's state is verified, announced to the controllers and stored."""
     return (
-        parts.others.heard_at().keys() == parts.others.expected()
+        parts.remote_view.heard_at().keys() == parts.remote_view.expected()
         and not parts.agent.replica.receiving.pending_changes.has_more
         and not parts.agent.recorder._torn  # noqa: SLF001 - origins that are not stored yet
         and not parts.local.waiting

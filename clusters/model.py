@@ -397,9 +397,9 @@ class LocalService:
     """Unless the service is exported, any use may parse them. Avoid that for all services."""
     export: ExportedService | None = None
     skipped: tuple[Skipped, ...] = ()
-    standing: ExportValidity = ExportValidity.NO_SERVICE
+    export_validity: ExportValidity = ExportValidity.NO_SERVICE
     """Whether there is a Service of this name that can be exported."""
-    joined: GlobalService | None = None
+    global_service: GlobalService | None = None
     """The global Service settings, or None if the Service is not global."""
     uid: str = field(default="", compare=False)
     """The UID of the Service, for Events; empty if there is none."""

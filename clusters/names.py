@@ -184,7 +184,7 @@ def is_ours(manifest: Manifest) -> bool:
     )
 
 
-def is_joined(manifest: Manifest) -> bool:
+def is_of_global_service(manifest: Manifest) -> bool:
     """Return whether a managed object is a slice of a global Service."""
     return _has_mark(manifest, (JOINED_PREFIX,))
 
@@ -235,7 +235,7 @@ def service_of(manifest: Manifest) -> str | None:
     stored = stored_key(manifest)
     if stored is not None:
         return stored[0]
-    label = LABEL_PROXIED if is_joined(manifest) else LABEL_SERVICE
+    label = LABEL_PROXIED if is_of_global_service(manifest) else LABEL_SERVICE
     return texts(manifest, "labels").get(label) or None
 
 
@@ -255,7 +255,7 @@ class SliceOwner:
     """Reference to the ServiceImport; None while it does not exist."""
     proxied: str | None = None
     """The Service for which kube-proxy uses the slices; None for a headless import."""
-    joined: bool = False
+    is_global: bool = False
     """True if the proxied Service is a user's global Service rather than a derived one."""
     headless: bool = False
     """Whether the global Service or the ServiceImport is headless."""
@@ -273,7 +273,7 @@ class SliceOwner:
 
         Under a global Service, a remote ``db-0`` would take over the name of the local ``db-0``.
         """
-        return not self.joined or self.remote_hostnames or cluster == self.local
+        return not self.is_global or self.remote_hostnames or cluster == self.local
 
     def slice_name(self, service: ServiceKey, group: GroupKey, shard: int) -> str:
         """Return the name of one of these slices."""
@@ -282,7 +282,7 @@ class SliceOwner:
     @property
     def prefix(self) -> str:
         """The marker used in the slice names."""
-        return JOINED_PREFIX if self.joined else NAME_PREFIX
+        return JOINED_PREFIX if self.is_global else NAME_PREFIX
 
 
 NOWHERE = SliceOwner()

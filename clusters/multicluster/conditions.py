@@ -43,10 +43,10 @@ def instant(wall_ns: int) -> str:
 
 
 def export_conditions(
-    standing: ExportValidity, merged: Merged | None, cluster: str
+    validity: ExportValidity, merged: Merged | None, cluster: str
 ) -> tuple[Condition, ...]:
     """Return the desired conditions of the ServiceExport in ``cluster``."""
-    valid = standing is ExportValidity.VALID
+    valid = validity is ExportValidity.VALID
     exported = valid and merged is not None and cluster in merged.offers
     conflicts = merged.conflicts if exported and merged is not None else ()
     ready = Condition("Ready", status=True, reason="Exported")
@@ -54,13 +54,13 @@ def export_conditions(
         text = (
             "the Service has not been exported to the clusterset yet"
             if valid
-            else _INVALID_MESSAGES[standing]
+            else _INVALID_MESSAGES[validity]
         )
         reason = "Pending" if valid else "Failed"
         ready = Condition("Ready", status=False, reason=reason, message=text)
     return (
         Condition(
-            "Valid", status=valid, reason=standing.value, message=_INVALID_MESSAGES[standing]
+            "Valid", status=valid, reason=validity.value, message=_INVALID_MESSAGES[validity]
         ),
         ready,
         Condition(
@@ -103,14 +103,14 @@ def merge_conditions(
 
 
 def export_change(
-    manifest: Manifest, standing: ExportValidity, merged: Merged | None, *, cluster: str, now: str
+    manifest: Manifest, validity: ExportValidity, merged: Merged | None, *, cluster: str, now: str
 ) -> SliceChange | None:
     """Return the status update for a ServiceExport, or None if its conditions are up to date."""
     existing = manifest.get("status")
     existing = existing if isinstance(existing, dict) else {}
     conditions = merge_conditions(
         existing.get("conditions"),
-        export_conditions(standing, merged, cluster),
+        export_conditions(validity, merged, cluster),
         now=now,
         generation=manifest["metadata"].get("generation"),
     )

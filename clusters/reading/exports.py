@@ -52,7 +52,7 @@ class ServiceFacts:
     annotated: bool
     properties: Properties
     publishes_not_ready: bool = False
-    joined: GlobalService | None = None
+    global_service: GlobalService | None = None
     misplaced: tuple[str, ...] = ()
     typos: tuple[Skipped, ...] = ()
     ports: tuple[Port, ...] = ()
@@ -109,10 +109,12 @@ def service_facts(
     properties["type"] = "Headless" if spec.get("clusterIP") == "None" else "ClusterSetIP"
     properties["ports"] = [_port_property(port) for port in ports or ()]
     annotations = texts(manifest, "annotations")
-    joined = None
+    global_service = None
     external = spec.get("type") == _EXTERNAL_NAME or bool(companion_of(manifest))
     if is_true(annotations, GLOBAL_ANNOTATION) and not external:
-        joined = read_global_service(manifest, spec, ports or (), last.joined if last else None)
+        global_service = read_global_service(
+            manifest, spec, ports or (), last.global_service if last else None
+        )
     if not allows_probes(annotations):
         properties[PROBE_PROPERTY] = False
     if type(timeout) is int and 0 < timeout <= _MAX_TIMEOUT:
@@ -128,8 +130,8 @@ def service_facts(
         annotated=is_true(annotations, EXPORT_ANNOTATION),
         properties=_sorted(properties),
         publishes_not_ready=spec.get("publishNotReadyAddresses") is True,
-        joined=joined,
-        misplaced=() if joined else policy_names(annotations),
+        global_service=global_service,
+        misplaced=() if global_service else policy_names(annotations),
         typos=tuple(Skipped(BAD_ANNOTATION, str(reference), detail=typo) for typo in typos),
         ports=ports or (),
         target_ports=_target_ports(spec.get("ports")) if ports else (),
@@ -171,7 +173,7 @@ def failed_opt_ins(
 ) -> Iterator[Skipped]:
     """Yield each attempt to export a Service or make it global that has no effect, with its fix."""
     yield from service.typos if service else ()
-    if export and export.marked_global and service and not service.joined:
+    if export and export.marked_global and service and not service.global_service:
         detail = f"{GLOBAL_ANNOTATION} has no effect on a ServiceExport; move it to the Service"
         yield Skipped(BAD_ANNOTATION, f"ServiceExport/{key}", detail=detail)
     if detail := _why_not_exported(mode, service, export):
@@ -225,12 +227,14 @@ def export_state(
     ):
         return ExportedService(None if service is None else service.created_at, properties)
     opt_out = tuple(item for item in properties if item[0] in _ABOUT_PROBES)
-    return ExportedService(service.created_at, opt_out) if service and service.joined else None
+    return (
+        ExportedService(service.created_at, opt_out) if service and service.global_service else None
+    )
 
 
 def _with_skipped_ports(service: ServiceFacts, backend: ServiceFacts | None) -> Properties:
     """Name a global Service's skipped ports, because peers may not see their numbers."""
     ports = service.ports + (backend.ports if backend else ())
-    if service.joined is None or not (names := skipped_names(ports)):
+    if service.global_service is None or not (names := skipped_names(ports)):
         return service.properties
     return _sorted(dict(service.properties) | {SKIPPED_PORTS_PROPERTY: sorted(names)})

@@ -89,13 +89,13 @@ def identity_of(manifest: Manifest) -> tuple[str | None, str | None]:
 
 def backend_of(record: Record) -> ServiceKey | None:
     """Return the backend that a global Service names."""
-    joined = record.content.joined if record.role is Role.SERVICE else None
-    if record.key is None or joined is None or joined.backend is None:
+    global_service = record.content.global_service if record.role is Role.SERVICE else None
+    if record.key is None or global_service is None or global_service.backend is None:
         return None
-    return ServiceKey(record.key.namespace, joined.backend)
+    return ServiceKey(record.key.namespace, global_service.backend)
 
 
-def standing_of(service: ServiceFacts | None) -> ExportValidity:
+def export_validity_of(service: ServiceFacts | None) -> ExportValidity:
     """Return whether a Service can be exported."""
     if service is None:
         return ExportValidity.NO_SERVICE

@@ -12,7 +12,7 @@ from clusters.names import (
     LABEL_HEADLESS,
     LABEL_PROXIED,
     NAME_PREFIX,
-    is_joined,
+    is_of_global_service,
     owners,
     slice_name,
     texts,
@@ -47,7 +47,7 @@ def in_format_1_0(manifest: Manifest) -> Manifest | None:
     for name in _NEWER_ANNOTATIONS:
         annotations.pop(name, None)
     labels = texts(manifest, "labels")
-    if not is_joined(manifest) and not is_proxied(manifest):
+    if not is_of_global_service(manifest) and not is_proxied(manifest):
         labels.pop(LABEL_PROXIED, None)
         labels.pop(LABEL_HEADLESS, None)
     service, group, shard = observed.stored
@@ -56,7 +56,7 @@ def in_format_1_0(manifest: Manifest) -> Manifest | None:
     units = (
         replace(unit, serving=unit.published[1]) if unit.published else unit for unit in listed
     )
-    prefix = JOINED_PREFIX if is_joined(manifest) else NAME_PREFIX
+    prefix = JOINED_PREFIX if is_of_global_service(manifest) else NAME_PREFIX
     metadata = {
         "name": slice_name(key, group, shard, prefix),
         "namespace": key.namespace,

@@ -258,7 +258,7 @@ class Desired:
 
     def labels(self) -> dict[str, str]:
         labels = {LABEL_MANAGED_BY: MANAGED_BY, LABEL_SOURCE_CLUSTER: self.group.cluster}
-        if not self.belonging.joined:
+        if not self.belonging.is_global:
             labels[LABEL_SERVICE] = label_value(self.service.name)
         labels[LABEL_PROXIED] = self.belonging.proxied or derived_name(self.service)
         if self.belonging.headless:

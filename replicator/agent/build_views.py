@@ -41,7 +41,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
     config: Config,
     agent: Agent,
     local: LocalCluster,
-    others: RemoteView,
+    remote_view: RemoteView,
     metrics: Metrics,
     tls: LiveTls,
     clock: Clock,
@@ -65,7 +65,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         replica.own,
         replica.remotes,
         sessions,
-        others,
+        remote_view,
         imports.router,
         clock,
         agent.publisher.blocked_seconds,
@@ -91,7 +91,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         metrics,
         clusters.clusters,
         replica,
-        others,
+        remote_view,
         links,
         local,
         health,
@@ -109,7 +109,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         health=health,
         state=clusters,
         connections=PeerViews(
-            replica, links, agent.remote_queries, agent.agreement, others, clock, tls
+            replica, links, agent.remote_queries, agent.agreement, remote_view, clock, tls
         ),
         explanations=Explanations(
             config,
@@ -130,7 +130,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         else connections.census,
         operations=Operations(
             replica,
-            others,
+            remote_view,
             links,
             publisher,
             agent.learn,

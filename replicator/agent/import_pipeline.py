@@ -79,7 +79,7 @@ class ImportPipeline:
         config: Config,
         clusters: tuple[Cluster, Cluster | None],
         replica: Replica,
-        others: RemoteView,
+        remote_view: RemoteView,
         clock: Clock,
         metrics: Metrics,
         *,
@@ -92,7 +92,7 @@ class ImportPipeline:
         """``clusters`` are the source and target. With ``leadership``, only a leader writes."""
         self._source, self._target = clusters
         self._mode = config.target.form
-        self._others = others
+        self._remote_view = remote_view
         self._clock = clock
         self._next_crd_poll = clock.monotonic()
         self.queue: WorkQueue[ServiceKey] = WorkQueue(
@@ -121,7 +121,7 @@ class ImportPipeline:
         self.planner = build_planner(
             settings,
             clusters,
-            others,
+            remote_view,
             clock,
             defects=self.defects,
             queue=self.queue,
@@ -178,7 +178,10 @@ class ImportPipeline:
     ) -> Sequence[SliceChange]:
         if self.companions is not None and isinstance(subject := queued(key), Companion):
             return self.companions.plan(subject)
-        if key in self._unread and self._source.local(key).standing is ExportValidity.NO_SERVICE:
+        if (
+            key in self._unread
+            and self._source.local(key).export_validity is ExportValidity.NO_SERVICE
+        ):
             return ()
         self._unread.discard(key)
         return () if self._target is None else self.planner.plan(key, refusal, again)
@@ -257,7 +260,7 @@ class ImportPipeline:
             return True
         if self.inventory.owned(key) or (self._target is not None and self._target.owned(key)):
             return True
-        if any(remote.index.has(key) for remote in self._others.remotes()):
+        if any(remote.index.has(key) for remote in self._remote_view.remotes()):
             return True
         local = self._source.local(key)
         return local.export is not None or local.defect is not None
@@ -286,7 +289,7 @@ class ImportPipeline:
 
         ``bulk`` marks a snapshot or part of a large commit, which must not delay live changes.
         """
-        unreadable = self._others.update_unreadable(origin)
+        unreadable = self._remote_view.update_unreadable(origin)
         # Other elements, such as exports, can affect how every cluster's endpoints are imported.
         prefix = endpoint_prefix(origin)
         if redefined := touched(
@@ -303,7 +306,7 @@ class ImportPipeline:
     def write_all(self) -> None:
         """Reroute every service that has remote state or managed objects."""
         owned = set() if self._target is None else self._target.owned_services()
-        self.write(self._others.services() | owned)
+        self.write(self._remote_view.services() | owned)
 
     def review(self) -> None:
         """Apply the changes that time causes; called on every tick."""
@@ -317,8 +320,8 @@ class ImportPipeline:
         if self.shadow is not None:
             self.defects.step("judging the canary", self._judge_canary)
         self.inventory.staleness.silence.note_running(now)
-        self.inventory.staleness.suspend(self._others.sharing_a_fault(now), now)
-        self.inventory.staleness.acquaintance.add(self._others.linked())
+        self.inventory.staleness.suspend(self._remote_view.sharing_a_fault(now), now)
+        self.inventory.staleness.acquaintance.add(self._remote_view.linked())
         self.planner.review()
         self.defects.step("logging failovers", self._failovers.review)
         if self.companions is not None:

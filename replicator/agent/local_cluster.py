@@ -38,7 +38,7 @@ class LocalCluster:
         config: Config,
         clusters: tuple[Cluster, Cluster | None],
         replica: Replica,
-        others: RemoteView,
+        remote_view: RemoteView,
         clock: Clock,
         metrics: Metrics,
         *,
@@ -53,7 +53,7 @@ class LocalCluster:
         ``restored()`` says whether the checkpoint is applied. ``port_store`` keeps node ports.
         """
         self.source, self.target = clusters
-        self._others = others
+        self._remote_view = remote_view
         self._metrics = metrics
         self.exports: WorkQueue[ServiceKey] = WorkQueue(clock)
         # The companions and the exporter call each other.
@@ -62,7 +62,7 @@ class LocalCluster:
             config=config,
             clusters=clusters,
             replica=replica,
-            others=others,
+            remote_view=remote_view,
             clock=clock,
             metrics=metrics,
             leadership=leadership,
@@ -124,5 +124,5 @@ class LocalCluster:
     def published(self, changes: tuple[Change, ...]) -> None:
         """Count new local endpoints that another cluster publishes too, which suggests a loop."""
         added = (element for element, before, _, _ in changes if before is None)
-        if shared := self._others.count_shared(added):
+        if shared := self._remote_view.count_shared(added):
             self._metrics.encode_suspect_loop.inc(shared)

@@ -16,8 +16,7 @@ from clusters.clock import Clock
 from clusters.threads import HANG_SECONDS
 from crdt import Change
 from replicator.agent.storage.database import hanging
-from replicator.agent.storage.journal import Journal
-from replicator.agent.storage.journal import OwnBatch as StoredBatch
+from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.errors import JournalError
 from replicator.protocol.codec import encode_head
 from replicator.replication.loop import Loop

@@ -16,7 +16,7 @@ import structlog
 
 from replicator.agent.build import Parts
 from replicator.agent.local_cluster import Works
-from replicator.agent.storage.journal import Journal, OwnBatch
+from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.api.listeners import HealthServer
 from replicator.errors import JournalError
 from replicator.origins.own_origin import OwnOrigin
@@ -124,10 +124,10 @@ async def _cancel(tasks: list[asyncio.Task[None]]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _final_batch(own: OwnOrigin) -> OwnBatch:
+def _final_batch(own: OwnOrigin) -> StoredBatch:
     """Return the clean-shutdown batch, which lowers the clock ceiling to the last timestamp."""
     last = own.clean_stop()
-    return OwnBatch(
+    return StoredBatch(
         epoch=own.epoch,
         ceiling=last,
         last_stamp=last,

@@ -46,8 +46,8 @@ def source_warnings(config: Config, directory: Path) -> Iterator[str]:
 
 def _policy_warnings(service: LocalService) -> Iterator[Remark]:
     yield from declaration_warnings(service)
-    if service.joined is not None:
-        policy, invalid = read_policy(service.joined.annotations, GLOBAL_DEFAULT)
+    if service.global_service is not None:
+        policy, invalid = read_policy(service.global_service.annotations, GLOBAL_DEFAULT)
         _, overridden = applicable_policy(policy, service, Output.GLOBAL, headless=False)
         yield from (*invalid, *overridden)
 

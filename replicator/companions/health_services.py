@@ -84,7 +84,7 @@ class HealthServices:
     @property
     def current(self) -> bool:
         """Whether this agent knows enough to move a switch."""
-        return self._router.current and self._inventory.others.current
+        return self._router.current and self._inventory.remote_view.current
 
     def silent(self) -> frozenset[str]:
         """Return the clusters whose published state may be outdated."""
@@ -93,7 +93,7 @@ class HealthServices:
 
     def traffic(self, key: ServiceKey) -> Traffic:
         """Return the decisions about this cluster's share of a service."""
-        return self._inventory.others.rules.traffic(self._inventory.settings.cluster, key)
+        return self._inventory.remote_view.rules.traffic(self._inventory.settings.cluster, key)
 
     def switch(self, key: ServiceKey, assumed: dict[str, Traffic] | None = None) -> Switch:
         """Decide a check. ``assumed`` replaces the decisions about some clusters."""
@@ -103,7 +103,7 @@ class HealthServices:
         view = self._router.read(key)
         others = dict[str, int]()
         inputs, _ = self._router.inputs.of(view, Output.DISCOVERY, assumed)
-        exports = self._inventory.others.exports(key)
+        exports = self._inventory.remote_view.exports(key)
         silent = self.silent()
         for name in sorted(exports.keys() & inputs.endpoints.keys() - silent):
             condition = inputs.conditions[name]

@@ -37,7 +37,7 @@ class Sources:
     def template(self, local: LocalService, purpose: Purpose) -> Template | None:
         """Return a service's template; None if the Service or its backend does not exist."""
         key = local.key
-        backend = local.joined and local.joined.backend
+        backend = local.global_service and local.global_service.backend
         service = pods = self.index.shapes.get(key)
         if backend:
             source = ServiceKey(key.namespace, backend)

@@ -41,8 +41,8 @@ def outlets(view: ServiceView, outputs: Iterable[Output]) -> Iterator[Outlet]:
     """Yield the name and the frontends of each of a service's outputs."""
     for output in outputs:
         if output is Output.GLOBAL:
-            joined = view.local.joined
-            yield Outlet(output, view.key.name, joined.frontends if joined else ())
+            global_service = view.local.global_service
+            yield Outlet(output, view.key.name, global_service.frontends if global_service else ())
         elif output is Output.IMPORT:
             name = derived_name(view.key)
             services = (manifest for manifest in view.owned if manifest["kind"] == "Service")

@@ -171,7 +171,7 @@ class Ledger:
         # If even its addresses are unknown, it may need any direct connection.
         self._unreviewed.add(key)
         with Guard():
-            for endpoints in self._router.inventory.others.view(key).values():
+            for endpoints in self._router.inventory.remote_view.view(key).values():
                 kept.update(endpoint.address for endpoint in endpoints)
             self._unreviewed.discard(key)
         with Guard():

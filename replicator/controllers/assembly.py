@@ -26,7 +26,7 @@ def _nothing_owned(key: ServiceKey) -> Sequence[Manifest]:
 def build_planner(  # noqa: PLR0913 - injected dependencies
     settings: InventorySettings,
     clusters: tuple[Cluster, Cluster | None],
-    others: RemoteView,
+    remote_view: RemoteView,
     clock: Clock,
     *,
     defects: Defects,
@@ -43,7 +43,7 @@ def build_planner(  # noqa: PLR0913 - injected dependencies
     """
     _, target = clusters
     renderer: Renderer = ObjectRenderer(
-        settings.namespaces, clock.wall_ns, others.member, files=settings.files
+        settings.namespaces, clock.wall_ns, remote_view.member, files=settings.files
     )
     owned = _nothing_owned if target is None else target.owned
     if shadow is not None:
@@ -52,6 +52,6 @@ def build_planner(  # noqa: PLR0913 - injected dependencies
     slices = OwnSlices(settings.allowed) if slices is None else slices
     queue = WorkQueue(clock) if queue is None else queue
     inventory = inventory_type(
-        settings, clusters, others, clock, slices=slices, owned=owned, defects=defects
+        settings, clusters, remote_view, clock, slices=slices, owned=owned, defects=defects
     )
     return ServicePlanner(inventory, queue, clock, renderer=renderer, restored=restored)

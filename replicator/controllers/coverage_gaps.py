@@ -54,7 +54,7 @@ class CoverageGaps:
 
 def uses_of(view: ServiceView, output: Output) -> set[Use]:
     """Return what clients can connect to. The families of a headless service promise nothing."""
-    service = view.local.joined
+    service = view.local.global_service
     imported = view.imported
     if output is Output.GLOBAL and service is not None:
         families = () if service.headless else service.families

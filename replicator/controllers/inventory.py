@@ -21,7 +21,7 @@ from clusters.multicluster.conditions import instant
 from clusters.multicluster.held_import import as_written
 from clusters.multicluster.merge import Merged, merge
 from clusters.multicluster.plan import foreign_import, is_held, observed_of
-from clusters.names import exporters_since, is_joined
+from clusters.names import exporters_since, is_of_global_service
 from clusters.settings import NamespaceFilter
 from replicator.controllers.own_slices import OwnSlices
 from replicator.controllers.remote_view import RemoteView
@@ -63,7 +63,7 @@ class Inventory:
         self,
         settings: InventorySettings,
         clusters: tuple[Cluster, Cluster | None],
-        others: RemoteView,
+        remote_view: RemoteView,
         clock: Clock,
         *,
         slices: OwnSlices,
@@ -76,7 +76,7 @@ class Inventory:
         """
         self.settings = settings
         self.source, self.target = clusters
-        self.others = others
+        self.remote_view = remote_view
         self._clock = clock
         self.owned = owned
         self.defects = defects
@@ -97,7 +97,7 @@ class Inventory:
         """The clusters that probes have found to be down."""
         self.in_pod_cidr: Callable[[str], bool] | None = None
         """Whether an address is in a local Node's pod CIDR; None if the agent does not know."""
-        self.staleness = Staleness(settings.stale, clock.monotonic(), others.heard_at())
+        self.staleness = Staleness(settings.stale, clock.monotonic(), remote_view.heard_at())
         self.withdrawals = Withdrawals(settings.guard, self.staleness.silence)
         self._slices = slices
         self._merges: dict[ServiceKey, _Merge] = {}
@@ -118,10 +118,14 @@ class Inventory:
             # The guard would take omitted endpoints for a withdrawal.
             return cluster == only or (bool(owned) and self.withdrawals.is_unstable(cluster))
 
-        remote = self.others.view(key) if only is None else self.others.partial_view(key, wanted)
+        remote = (
+            self.remote_view.view(key)
+            if only is None
+            else self.remote_view.partial_view(key, wanted)
+        )
         if not owned:
             # A failover needs written services at once, but most remote services are not imported.
-            self.others.release(key)
+            self.remote_view.release(key)
             self._merges.pop(key, None)
         # A cluster that was down returns with new pods, so its old addresses must not be kept.
         exempt = unconfirmed | self.unreachable
@@ -131,12 +135,12 @@ class Inventory:
         )
         guarded = [own_slice.manifest for own_slice in slices if own_slice.cluster in unstable]
         held = unconfirmed | self.withdrawals.kept(key, remote, guarded, exempt)
-        if unreadable := self.others.unreadable:
+        if unreadable := self.remote_view.unreadable:
             held |= {cluster for cluster, keys in unreadable.items() if key in keys}
 
         def deletable(cluster: str) -> bool:
             local = cluster == settings.cluster
-            return local or (cluster not in held and self.others.deletable(cluster))
+            return local or (cluster not in held and self.remote_view.deletable(cluster))
 
         view = ServiceView(
             key=key,
@@ -149,14 +153,14 @@ class Inventory:
             unconfirmed=unconfirmed,
             pods=self.source.pods(),
             unheard=unheard,
-            current=self.others.current,
+            current=self.remote_view.current,
         )
         if self.target is None or not settings.namespaces.admits_service(key):
             return view
         if not settings.mcs:
             view.outputs = (Output.SLICES,)
             return view
-        if view.local.joined is not None and not view.local.joined.closed:
+        if view.local.global_service is not None and not view.local.global_service.closed:
             view.outputs = (Output.GLOBAL,)
         if self.imports_served:
             view.imported = self._import_of(view)
@@ -170,16 +174,16 @@ class Inventory:
             return bool(self.owned(key))
         if self.imports_served or not self.settings.mcs or not self.listed:
             return True
-        return self.source.local(key).joined is not None or bool(self.owned(key))
+        return self.source.local(key).global_service is not None or bool(self.owned(key))
 
     def is_import_frozen(self, key: ServiceKey) -> bool:
         """Whether a service has an import that cannot be routed until its resources are listed."""
-        return self.lacks_custom_resources and not all(map(is_joined, self.owned(key)))
+        return self.lacks_custom_resources and not all(map(is_of_global_service, self.owned(key)))
 
     def exports_of(self, view: ServiceView) -> Mapping[str, ExportedService]:
         """Return a service's remote exports by cluster."""
         if view.exports is None:
-            view.exports = self.others.exports(view.key)
+            view.exports = self.remote_view.exports(view.key)
         return view.exports
 
     def _import_of(self, view: ServiceView) -> ImportView:
@@ -193,7 +197,7 @@ class Inventory:
         manifest = observed.service_import
         effective = merged = self._merge(view.key, exports, manifest)
         held = manifest is not None and is_held(
-            observed, view.may_change_import, self.others.member
+            observed, view.may_change_import, self.remote_view.member
         )
         if merged is not None and manifest and held:
             effective = as_written(merged, manifest, observed.slices)
@@ -222,12 +226,12 @@ class Inventory:
 
     def stale_policy(self, key: ServiceKey) -> Policy:
         """Return a service's stale policy: an operator's decision, or else the setting."""
-        decided = self.others.rules.stale_policy(key)
+        decided = self.remote_view.rules.stale_policy(key)
         return Policy(decided) if decided else self.settings.stale.policy
 
     def stale_policies(self) -> set[Policy]:
         """Return the stale policies in use, other than ``keep``."""
-        decided = map(Policy, self.others.rules.stale_policies)
+        decided = map(Policy, self.remote_view.rules.stale_policies)
         return {self.settings.stale.policy, *decided} - {Policy.KEEP}
 
     def review(self, now: float) -> list[str]:
@@ -243,16 +247,16 @@ class Inventory:
             self.lacks_custom_resources = bool(self.source.health().overdue)
         remembered = (*self.written_clusters(), *self.staleness.silent_since)
         heard_at: dict[str, float | None] = {
-            name: None for name in remembered if not self.others.dropped(name)
+            name: None for name in remembered if not self.remote_view.dropped(name)
         }
-        heard_at.update(self.others.heard_at())
-        self.staleness.acquaintance.note(heard_at, self.others.dropped)
+        heard_at.update(self.remote_view.heard_at())
+        self.staleness.acquaintance.note(heard_at, self.remote_view.dropped)
         policies = self.stale_policies()
-        changed = self.staleness.review(heard_at, now, policies, current=self.others.current)
-        if self.others.current:
+        changed = self.staleness.review(heard_at, now, policies, current=self.remote_view.current)
+        if self.remote_view.current:
             return changed
         before = self._complete
-        self._complete = set(filter(self.others.deletable, heard_at))
+        self._complete = set(filter(self.remote_view.deletable, heard_at))
         return sorted({*changed, *(self._complete - before)})
 
     def _index_slices(self, key: ServiceKey) -> None:
@@ -262,11 +266,11 @@ class Inventory:
 
     def exists(self, key: ServiceKey) -> bool:
         """Whether a cluster may have a service, or clients can still use our objects for it."""
-        has_full_view = self.listed and self.others.current
-        if not has_full_view or self.others.exports(key):
+        has_full_view = self.listed and self.remote_view.current
+        if not has_full_view or self.remote_view.exports(key):
             return True
         # The slices of a global Service have no clients without that Service.
-        if not all(map(is_joined, self.owned(key))):
+        if not all(map(is_of_global_service, self.owned(key))):
             return True
         with suppress(Exception):  # The lookup may meet the bug, but is far cheaper than the list.
             local = self.source.local(key)
@@ -279,8 +283,8 @@ class Inventory:
 
     def unknown_clusters(self) -> list[str]:
         """Return clusters that have slices here but are neither configured nor known to a peer."""
-        member = self.others.member
-        dropped = self.others.dropped
+        member = self.remote_view.member
+        dropped = self.remote_view.dropped
         return sorted(
             cluster
             for cluster in self.written_clusters()
@@ -289,9 +293,9 @@ class Inventory:
 
     def remote_clusters(self) -> list[str]:
         """Return the remote clusters, including those known only from our own slices."""
-        others = self.others
-        written = (name for name in self.written_clusters() if not others.dropped(name))
-        return sorted({*others.expected(), *others.heard_at(), *written})
+        remote_view = self.remote_view
+        written = (name for name in self.written_clusters() if not remote_view.dropped(name))
+        return sorted({*remote_view.expected(), *remote_view.heard_at(), *written})
 
     def services_of(self, cluster: str) -> set[ServiceKey]:
         """Return the services that a cluster exports, or that have slices from a remote one."""
@@ -299,7 +303,7 @@ class Inventory:
             return set(
                 self.defects.select("listing exports", self._is_exported, self.source.services())
             )
-        return self.others.services_of(cluster).union(self._slices.services.get(cluster, ()))
+        return self.remote_view.services_of(cluster).union(self._slices.services.get(cluster, ()))
 
     def _is_exported(self, key: ServiceKey) -> bool:
         return self.source.local(key).export is not None
@@ -307,4 +311,4 @@ class Inventory:
     def services(self) -> set[ServiceKey]:
         """Return all services that any cluster exports or that have slices here."""
         local = self.services_of(self.settings.cluster)
-        return self.others.services().union(local, *self._slices.services.values())
+        return self.remote_view.services().union(local, *self._slices.services.values())

@@ -67,7 +67,7 @@ class NameHolders:
             cluster: self._listing(view, cluster, endpoints.get(cluster, ()), now)
             for cluster in sorted(set(endpoints).union(*claims.clashes.values()))
             if cluster == view.cluster or failover.permits(cluster)
-            if cluster in endpoints or not self._inventory.others.dropped(cluster)
+            if cluster in endpoints or not self._inventory.remote_view.dropped(cluster)
         }
         claims.begin(listings, now)
         denials = []
@@ -95,20 +95,20 @@ class NameHolders:
     def _listing(
         self, view: ServiceView, cluster: str, endpoints: Iterable[Endpoint], now: float
     ) -> Listing:
-        others = self._inventory.others
+        remote_view = self._inventory.remote_view
         names = dict[str, bool]()
         for endpoint in filter(has_name, endpoints):
             name = str(endpoint.hostname)
             names[name] = names.get(name, False) or not endpoint.terminating
-        drain = others.rules.service_drain(cluster, view.key)
+        drain = remote_view.rules.service_drain(cluster, view.key)
         if cluster == view.cluster:
             pinned = not local_condition(view.local, Output.GLOBAL, drain).drained
             return Listing(names, now, exports=True, drained=drain.drained, pinned=pinned)
         # The withdrawal guard and our own slices list pods that no heartbeat confirms.
-        heard_at = others.heard_at().get(cluster) if view.deletable(cluster) else None
+        heard_at = remote_view.heard_at().get(cluster) if view.deletable(cluster) else None
         if heard_at is None:
             return Listing(names, -inf, exports=True, drained=drain.drained, pinned=False)
-        exports = cluster in view.remote or cluster in others.exports(view.key)
+        exports = cluster in view.remote or cluster in remote_view.exports(view.key)
         return Listing(names, heard_at, exports, drain.drained, pinned=False)
 
 

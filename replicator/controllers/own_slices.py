@@ -8,7 +8,7 @@ from operator import attrgetter, is_
 
 from clusters.addresses import AllowLists
 from clusters.model import Endpoint, Manifest, ServiceKey
-from clusters.names import is_dns_label, is_joined, source_cluster_of, texts
+from clusters.names import is_dns_label, is_of_global_service, source_cluster_of, texts
 from clusters.reading.pod_addresses import entries_of
 from clusters.slices.observed import observe
 from clusters.slices.published import ANNOTATION_OMITTED
@@ -46,7 +46,7 @@ class OwnSlice:
         self.name: str = manifest["metadata"]["name"]
         source = source_cluster_of(manifest) or ""
         self.cluster = source if is_dns_label(source) else ""
-        self.joined = is_joined(manifest)
+        self.global_service = is_of_global_service(manifest)
         self._allowed = allowed
 
     @cached_property

@@ -54,7 +54,7 @@ class ProbeSource:
 
     def last_heard(self, cluster: str) -> float | None:
         """Return the monotonic time of a cluster's last heartbeat; None if there was none."""
-        return self._inventory.others.heard_at().get(cluster)
+        return self._inventory.remote_view.heard_at().get(cluster)
 
     def in_use(self, cluster: str, key: ServiceKey) -> bool:
         """Whether clients of a service go to a cluster, or would if it had no fault."""

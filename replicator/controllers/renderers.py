@@ -10,7 +10,7 @@ from clusters.model import ChangeOp, Endpoints, Manifest, ServiceKey, SliceChang
 from clusters.multicluster.conditions import export_change, instant
 from clusters.multicluster.plan import Circumstances, managed, observed_of
 from clusters.multicluster.plan import full_plan as import_plan
-from clusters.names import NOWHERE, SliceOwner, is_joined, source_cluster_of
+from clusters.names import NOWHERE, SliceOwner, is_of_global_service, source_cluster_of
 from clusters.settings import NamespaceFilter
 from clusters.slices.plan import full_plan
 from clusters.slices.plan_cache import PlanCaches
@@ -99,24 +99,24 @@ class ObjectRenderer:
             return _deletes(managed(routed.owned))
         if Output.SLICES in routed.routes:
             return self._slices(routed, Output.SLICES, routed.owned, NOWHERE)
-        joined = list[Manifest]()
+        global_slices = list[Manifest]()
         rest = list[Manifest]()
         for manifest in routed.owned:
-            (joined if is_joined(manifest) else rest).append(manifest)
-        if Output.GLOBAL in routed.routes and view.local.joined is not None:
+            (global_slices if is_of_global_service(manifest) else rest).append(manifest)
+        if Output.GLOBAL in routed.routes and view.local.global_service is not None:
             belonging = SliceOwner(
                 proxied=routed.key.name,
-                joined=True,
-                headless=view.local.joined.headless,
+                is_global=True,
+                headless=view.local.global_service.headless,
                 local=view.cluster,
                 last_valid=_last_valid(routed, Output.GLOBAL),
                 remote_hostnames=names_remote_pods(view.local, Output.GLOBAL),
                 name_holders=view.name_holders,
             )
-            writes = self._slices(routed, Output.GLOBAL, joined, belonging)
+            writes = self._slices(routed, Output.GLOBAL, global_slices, belonging)
         else:
             self._slice_memories.pop(routed.key, None)
-            writes = _deletes(joined)
+            writes = _deletes(global_slices)
         if self._files:
             # These remain from mode `directory`, and would keep forbidden and dead clusters ready.
             # The slices that replace them are not written while their cluster is unconfirmed.
@@ -178,8 +178,8 @@ class ObjectRenderer:
             return writes  # The controller of that import also writes the export's conditions.
         for manifest in owned:
             if manifest["kind"] == "ServiceExport" and imported.confirmed:
-                standing = view.local.standing
-                status = export_change(manifest, standing, merged, cluster=view.cluster, now=now)
+                validity = view.local.export_validity
+                status = export_change(manifest, validity, merged, cluster=view.cluster, now=now)
                 writes += [] if status is None else [status]
         return writes
 

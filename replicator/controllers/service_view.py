@@ -109,8 +109,8 @@ class ServiceView:
     def slices_of(self, output: Output) -> Sequence[OwnSlice]:
         """Return the slices that hold the last known state for an output."""
         if output in {Output.GLOBAL, Output.IMPORT}:
-            joined = output is Output.GLOBAL
-            return [own_slice for own_slice in self.slices if own_slice.joined == joined]
+            is_global = output is Output.GLOBAL
+            return [own_slice for own_slice in self.slices if own_slice.global_service == is_global]
         if output is Output.SLICES or not self.outputs:
             return self.slices
         return self.slices_of(self.outputs[0])
@@ -166,7 +166,7 @@ class ServiceView:
 
     def global_service(self, output: Output) -> GlobalService | None:
         """Return the global Service that an output follows; None if it follows the import."""
-        return None if output in {Output.IMPORT, Output.SLICES} else self.local.joined
+        return None if output in {Output.IMPORT, Output.SLICES} else self.local.global_service
 
     def families(self, output: Output) -> tuple[str, ...]:
         """Return the address families that the clients of an output use; empty for all."""
@@ -183,7 +183,7 @@ class ServiceView:
         return families if merged is not None and merged.lacks(families) else ()
 
     def _counts_local(self, output: Output) -> bool:
-        service = self.local.joined
+        service = self.local.global_service
         if output is Output.GLOBAL and service is not None:
             # Without a selector or backend, local endpoints are leftovers that nothing updates.
             return service.selects or service.backend is not None
@@ -194,9 +194,9 @@ class ServiceView:
     ) -> dict[str, Sequence[Endpoint]]:
         if output in {Output.IMPORT, Output.SLICES}:
             return dict(by_cluster)
-        if self.local.joined is None:
+        if self.local.global_service is None:
             return self._under_import_ports(by_cluster)
-        carried = partial(matching_ports, self.local.joined)
+        carried = partial(matching_ports, self.local.global_service)
         offered = {ports for endpoints in by_cluster.values() for ports in port_sets(endpoints)}
         if all(ports != () and carried(ports) == ports for ports in offered):
             return dict(by_cluster)
@@ -219,7 +219,7 @@ class ServiceView:
         """The ports that the local Service and the ServiceImport define."""
         local = self.local
         merged = None if self.imported is None else self.imported.effective
-        if merged is None or local.joined is not None:
+        if merged is None or local.global_service is not None:
             return DeclaredPorts(local.ports, local.target_ports)
         if local.ports:
             return DeclaredPorts(local.ports, local.target_ports, merged.ports)

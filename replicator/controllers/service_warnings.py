@@ -32,22 +32,22 @@ def declaration_warnings(local: LocalService) -> Iterator[Remark]:
             "the ServiceImport in the clients' cluster.",
             topic="misplaced",
         )
-    if local.joined is not None:
-        yield from local.joined.remarks
+    if local.global_service is not None:
+        yield from local.global_service.remarks
 
 
 def service_warnings(view: ServiceView) -> Iterator[Remark]:
     """Return the warnings that concern the local Service object."""
     local = view.local
     yield from declaration_warnings(local)
-    if local.joined is not None and Output.GLOBAL in view.outputs:
+    if local.global_service is not None and Output.GLOBAL in view.outputs:
         unused_ports = []
         sources = dict(view.remote)
-        if local.joined.backend is not None:
-            sources[f"backend {local.joined.backend}"] = local.endpoints
+        if local.global_service.backend is not None:
+            sources[f"backend {local.global_service.backend}"] = local.endpoints
         for source in sorted(sources):
             ports = {port for ports in port_sets(sources[source]) for port in ports or ()}
-            ports.difference_update(matching_ports(local.joined, tuple(ports)) or ())
+            ports.difference_update(matching_ports(local.global_service, tuple(ports)) or ())
             unused_ports += sorted({f"{port.name or '(unnamed)'} of {source}" for port in ports})
         if unused_ports:
             message = f"Ports that this Service does not have are not used: {_some(unused_ports)}."
@@ -121,7 +121,7 @@ def pod_cidr_warnings(view: ServiceView, inside: Callable[[str], bool] | None) -
 
 
 def _overlap_cure(view: ServiceView) -> str:
-    service = view.local.joined
+    service = view.local.global_service
     imported = view.imported
     if (service and service.headless) or (imported and imported.headless):
         return "Use distinct pod CIDRs: a headless Service needs routes between the pods."

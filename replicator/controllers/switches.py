@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from clusters.model import ChangeOp, Endpoint, Manifest, SliceChange, is_proxy_fallback
-from clusters.names import is_joined, source_cluster_of
+from clusters.names import is_of_global_service, source_cluster_of
 from replicator.controllers.gap_guard import Audience, audience
 from replicator.controllers.own_slices import ready_addresses, serving_addresses
 from replicator.routing.model import Output
@@ -62,7 +62,7 @@ def follows_routes(routed: Routed, change: SliceChange, owned: Sequence[Manifest
     on, off = switches([change], owned)
     if not on and not off:
         return True
-    output = Output.GLOBAL if is_joined(change.manifest) else Output.IMPORT
+    output = Output.GLOBAL if is_of_global_service(change.manifest) else Output.IMPORT
     clusters = routed.get(Output.SLICES if Output.SLICES in routed else output)
     cluster = source_cluster_of(change.manifest)
     clients = audience(change.manifest)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from clusters.base import Cluster
 from clusters.clock import Clock
 from clusters.model import ExportValidity, ServiceKey
-from clusters.names import is_joined
+from clusters.names import is_of_global_service
 from clusters.settings import NamespaceFilter
 
 _POLL_SECONDS = 1.0
@@ -47,10 +47,10 @@ class UnknownExports:
             key
             for key in self._source.services()
             if not has_import_crd or self._may_have_import(key)
-            if self._source.local(key).standing is not ExportValidity.NO_SERVICE
+            if self._source.local(key).export_validity is not ExportValidity.NO_SERVICE
         }
 
     def _may_have_import(self, key: ServiceKey) -> bool:
         if self._imported is None or not self._imported.admits_service(key):
             return True
-        return not all(map(is_joined, self._source.owned(key)))
+        return not all(map(is_of_global_service, self._source.owned(key)))

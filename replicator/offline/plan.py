@@ -147,7 +147,7 @@ class _FileCluster(ServiceCatalog):
 
     def lists_endpoints(self, local: LocalService) -> bool:
         """Return whether the objects say which endpoints a local service has."""
-        name = (local.joined and local.joined.backend) or local.key.name
+        name = (local.global_service and local.global_service.backend) or local.key.name
         return bool(local.endpoints) or (local.key.namespace, name) in self._listed
 
     def objects(self, key: ServiceKey) -> _Objects:
@@ -171,12 +171,12 @@ class _FileInventory(Inventory):
 
     def read(self, key: ServiceKey, only: str | None = None) -> ServiceView:
         view = super().read(key, only)
-        if not self.settings.mcs or self.others.deletable(view.cluster):
+        if not self.settings.mcs or self.remote_view.deletable(view.cluster):
             return view
         imported = any(written.cluster == view.cluster for written in view.slices_of(Output.IMPORT))
         listed = cast("_FileCluster", self.source).lists_endpoints(view.local)
         if not listed or (imported and view.local.export is None):
-            view.deletable = self.others.deletable
+            view.deletable = self.remote_view.deletable
             view.imported = view.imported and self._import_of(view)
         return view
 
@@ -185,8 +185,10 @@ def needs_mcs(cluster: str, existing: Iterable[Located]) -> bool:
     """Return whether ``existing`` has a global Service or another object of ``mcs`` mode."""
     objects = _FileCluster(InventorySettings(cluster, mcs=True), None, existing)
     owned = (manifest for key in objects.owned_services() for manifest in objects.owned(key))
-    return any(objects.local(key).joined for key in objects.services()) or any(
-        manifest["kind"] != "EndpointSlice" or names.is_joined(manifest) or is_proxied(manifest)
+    return any(objects.local(key).global_service for key in objects.services()) or any(
+        manifest["kind"] != "EndpointSlice"
+        or names.is_of_global_service(manifest)
+        or is_proxied(manifest)
         for manifest in owned
     )
 
@@ -300,7 +302,7 @@ def _assumed_exports(
     warnings = []
     for key, named in ports.items():
         existing = target.service_import(key)
-        if existing is None and target.local(key).joined is not None:
+        if existing is None and target.local(key).global_service is not None:
             continue
         if "" in named and len(named) > 1:
             warnings.append(

@@ -44,7 +44,7 @@ def moves_local_clients(local: LocalService, output: Output) -> bool:
     local pods itself, as for a Service with a selector, or if the agent writes only remote slices.
     """
     if output is Output.GLOBAL:
-        return local.joined is not None and not local.joined.selects
+        return local.global_service is not None and not local.global_service.selects
     return output is not Output.SLICES
 
 
@@ -54,7 +54,7 @@ def allows_fallback(local: LocalService, output: Output) -> bool:
     That needs a global Service with a selector and a cluster IP, because Kubernetes then lists the
     local pods without the agent.
     """
-    service = local.joined
+    service = local.global_service
     return output is Output.GLOBAL and bool(service and service.selects and not service.headless)
 
 
@@ -73,7 +73,7 @@ def applicable_policy(
     if output is Output.IMPORT and headless and policy.affinity is not Affinity.NONE:
         return replace(policy, affinity=Affinity.NONE), [*warnings, _HEADLESS]
     if policy.affinity is Affinity.REMOTE and not moves_local_clients(local, output):
-        is_headless = local.joined is not None and local.joined.headless
+        is_headless = local.global_service is not None and local.global_service.headless
         warnings.append(_HEADLESS_CANNOT_PREFER_REMOTE if is_headless else _CANNOT_PREFER_REMOTE)
         return replace(policy, affinity=Affinity.LOCAL), warnings
     return policy, warnings

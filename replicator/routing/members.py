@@ -57,7 +57,7 @@ def member_names(endpoints: Iterable[Endpoint]) -> set[str]:
 
 def names_remote_pods(local: LocalService, output: Output) -> bool:
     """Whether this is a headless global Service that gives remote pods their own DNS names."""
-    service = local.joined if output is Output.GLOBAL else None
+    service = local.global_service if output is Output.GLOBAL else None
     return service is not None and service.headless and wants_hostnames(service.annotations)
 
 
@@ -74,7 +74,7 @@ def clusters_with_members(
     Failovers leave such pods ready, so that their names keep resolving. ``cluster`` names the local
     cluster, and ``output`` is how clients find endpoints.
     """
-    service = local.joined
+    service = local.global_service
     if service is not None and service.backend and not wants_hostnames(service.annotations):
         return frozenset()  # Peers use the names under the backend, not these copies.
     named: Iterable[str] = ()

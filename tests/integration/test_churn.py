@@ -185,7 +185,7 @@ def test_unshared_services_are_neither_parsed_nor_planned_until_one_opts_in(monk
             parsed.clear()
             deploy(world, "east", keys[0], GLOBAL, 51, pods=10)
             await world.clock.sleep(1)
-            published = agents["west"].local.imports.inventory.others.view(keys[0])["east"]
+            published = agents["west"].local.imports.inventory.remote_view.view(keys[0])["east"]
             assert {one.address for one in published} == {f"10.1.51.{n}" for n in range(1, 11)}
             assert (len(parsed), planned.intersection(keys)) == (10, {keys[0]})
 

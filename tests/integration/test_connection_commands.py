@@ -159,7 +159,7 @@ async def test_a_contacted_agent_that_rejects_the_delay_still_drains(agents, run
     monkeypatch.setattr(signing, "_extend", reject)
     done = await run("drain", "fjord", "--close-connections-after=5s")
     assert (done.status, "too old to accept a closing delay" in done.err) == (0, True)
-    assert agents["mesa"].others.rules.settings
+    assert agents["mesa"].remote_view.rules.settings
     assert (await run(*CLOSING)).status == 1
 
 

@@ -167,7 +167,7 @@ async def test_a_new_agent_does_not_confirm_a_drain_before_it_can_write(agents, 
 
 async def test_the_closing_delay_of_a_drain_replicates_and_ends_with_a_later_drain(agents, cli):
     def delay():
-        return agents["tundra"].others.rules.traffic("fjord", CART).close_after
+        return agents["tundra"].remote_view.rules.traffic("fjord", CART).close_after
 
     assert (await cli("drain", "fjord", "--close-connections-after", "1m30s")).status == 0
     await agents.until(lambda: delay() == 90)
@@ -179,7 +179,7 @@ async def test_the_closing_delay_of_a_drain_replicates_and_ends_with_a_later_dra
 async def test_a_drain_with_an_unusable_closing_delay_is_rejected_whole(agents, cli, words):
     done = await cli("drain", "fjord", "--close-connections-after", *words)
     assert (done.status, "--close-connections-after" in done.err) == (2, True)
-    assert not agents["mesa"].others.rules.settings
+    assert not agents["mesa"].remote_view.rules.settings
 
 
 async def test_a_load_balancer_that_an_agent_of_1_8_calls_lost_is_reported_as_staying(

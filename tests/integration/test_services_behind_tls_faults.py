@@ -72,7 +72,7 @@ async def test_a_pod_replaced_during_half_a_rotation_is_used_once_the_ca_is_trus
     mesh.deploy("mesa", addresses=["10.2.9.9"])
     await mesh.settle()
     await mesh.until(
-        lambda: router.inventory.others.staleness("mesa") > LAGGING_RELAYED_SECONDS, 40
+        lambda: router.inventory.remote_view.staleness("mesa") > LAGGING_RELAYED_SECONDS, 40
     )
     await check_report(mesh, "trust bundle of fjord")
     mesh.trust("fjord", mesh.authority, new)

@@ -206,7 +206,7 @@ class CompanionCluster:
             config=config,
             clusters=(api, None if mode == "none" else api),
             replica=replica,
-            others=RemoteView(replica, peers, clock.monotonic),
+            remote_view=RemoteView(replica, peers, clock.monotonic),
             clock=clock,
             metrics=Metrics(self.name, peers),
             changed=lambda: None,

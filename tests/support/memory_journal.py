@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from crdt import Entry
-from replicator.agent.storage.journal import Journal, OwnBatch, OwnState, RemoteState
+from replicator.agent.storage.journal import Journal, OwnState, RemoteState, StoredBatch
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
 
@@ -90,7 +90,7 @@ class MemoryJournal(Journal):
         ]
         return own, remotes
 
-    async def persist_own(self, batch: OwnBatch) -> float:
+    async def persist_own(self, batch: StoredBatch) -> float:
         contents = self._begin()
         contents.version = (batch.epoch, batch.ceiling, batch.last_stamp)
         contents.head = contents.head if batch.head is None else batch.head

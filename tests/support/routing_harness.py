@@ -202,7 +202,7 @@ class RoutingHarness:
     def proxied(self):
         """The addresses that kube-proxy uses for the global Service, without any further write."""
         local = self.catalog.local(CART)
-        pods = local.endpoints if local.joined.selects else ()
+        pods = local.endpoints if local.global_service.selects else ()
         found = [(one.address, one.ready, one.serving and one.terminating) for one in pods]
         for manifest in self.slices():
             if manifest["metadata"]["labels"].get(LABEL_PROXIED) == CART.name:

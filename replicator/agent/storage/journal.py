@@ -89,7 +89,7 @@ class RemoteState:
 
 
 @dataclass(frozen=True, slots=True)
-class OwnBatch:
+class StoredBatch:
     """An atomic update of the local origin. Tombstones at or below ``floor`` are deleted."""
 
     epoch: int
@@ -181,7 +181,7 @@ class Journal:
         await self._remote.write(_clear_remotes)
         await self._own.write(_clear_own)
 
-    async def persist_own(self, batch: OwnBatch) -> float:
+    async def persist_own(self, batch: StoredBatch) -> float:
         """Write ``batch`` durably and return the commit's duration in seconds."""
         return await self._own.write_timed(lambda rows: _store_own(rows, batch))
 
@@ -338,7 +338,7 @@ def _load_own(rows: sqlite3.Connection, path: Path) -> OwnState | None:
     return OwnState(epoch, ceiling, last_stamp, head, entries)
 
 
-def _store_own(rows: sqlite3.Connection, batch: OwnBatch) -> None:
+def _store_own(rows: sqlite3.Connection, batch: StoredBatch) -> None:
     head = batch.head
     if head is None:
         stored = rows.execute("SELECT head FROM own").fetchone()

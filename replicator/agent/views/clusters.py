@@ -83,7 +83,7 @@ class ClusterViews:
     own: OwnOrigin
     remotes: Mapping[Origin, RemoteOrigin]
     sessions: Mapping[int, Session]
-    others: RemoteView
+    remote_view: RemoteView
     routes: Router
     clock: Clock
     blocked_seconds: Callable[[], float | None]
@@ -101,7 +101,7 @@ class ClusterViews:
         rows = [self._remote(remote, since) for remote in self.remotes.values()]
         rows.append(self._local())
         known = {row["cluster"] for row in rows}
-        missing = self.others.expected() - known
+        missing = self.remote_view.expected() - known
         rows += [self._row(cluster, OriginSet(), None, None) for cluster in missing]
         return sorted(rows, key=itemgetter("cluster"))
 
@@ -149,7 +149,7 @@ class ClusterViews:
         source = self.sessions.get(remote.source or 0)
         direct = source is not None and source.cluster == origin
         offset_ns = source.offset_ns if source is not None and direct else 0
-        age = self.others.staleness(origin)
+        age = self.remote_view.staleness(origin)
         # As in routing, only a silence that this agent has measured makes a cluster stale.
         stale_after = self.config.stale.after + remote.held_back
         state = state_of(age, direct=direct or not remote.is_relayed, stale_after=stale_after)

@@ -18,8 +18,12 @@ def obstacle(
     """Return what keeps the clients of one output on ``cluster`` whatever the route says."""
     if output.is_pulled:
         return None
-    if output is Output.GLOBAL and cluster == view.cluster and view.local.joined is not None:
-        for remark in view.local.joined.remarks:
+    if (
+        output is Output.GLOBAL
+        and cluster == view.cluster
+        and view.local.global_service is not None
+    ):
+        for remark in view.local.global_service.remarks:
             if remark.reason in _BYPASSES:
                 return remark.message.rstrip(".")
     if names := _unmanaged(imports, view, output, cluster):

@@ -113,7 +113,7 @@ class DrainViews:
         outputs = dict.fromkeys(router.outputs(view))
         if inventory.target is None:
             outputs = outputs or {Output.DISCOVERY: None}
-        elif inventory.settings.mcs and view.local.joined and what.cluster == view.cluster:
+        elif inventory.settings.mcs and view.local.global_service and what.cluster == view.cluster:
             outputs[Output.GLOBAL] = None  # even if another controller manages its endpoints
         if imports.writer is not None and key in imports.writer.waiting:
             outputs = {
@@ -131,7 +131,7 @@ class DrainViews:
 
         The AWS Load Balancer Controller follows an unready endpoint's ``targetRef`` to its pod.
         """
-        service = view.local.joined if Output.GLOBAL in view.outputs else None
+        service = view.local.global_service if Output.GLOBAL in view.outputs else None
         if service is None or TARGETS_BACKEND_PODS not in service.remarks:
             return
         if what.scenario != EVACUATE or is_shadowed(self.imports, view.key, Output.GLOBAL):
@@ -194,7 +194,7 @@ class DrainViews:
         inputs, changed = self._inputs(what, view, output)
         weight = FULL_WEIGHT
         if cluster in changed.conditions:
-            weight = self.imports.inventory.others.rules.traffic(cluster, view.key).weight
+            weight = self.imports.inventory.remote_view.rules.traffic(cluster, view.key).weight
         if what.scenario == WEIGHT and weight == FULL_WEIGHT:
             return None
         before, after = route(inputs), route(changed)
@@ -234,7 +234,7 @@ class DrainViews:
         of = self.imports.router.inputs.of
         cluster = what.cluster
         now, _ = of(view, output)
-        traffic = self.imports.inventory.others.rules.traffic(cluster, view.key)
+        traffic = self.imports.inventory.remote_view.rules.traffic(cluster, view.key)
         if what.scenario == OUTAGE:
             return now, without(now, cluster)
         if what.scenario == WEIGHT:
@@ -270,7 +270,9 @@ class DrainViews:
         subject = subject_of(decisions.DRAIN, cluster, service or None)
         imports = self.imports
         drain = self.decisions.table.get((decisions.DRAIN, subject))
-        started = imports.started and imports.inventory.listed and imports.inventory.others.current
+        started = (
+            imports.started and imports.inventory.listed and imports.inventory.remote_view.current
+        )
         services = self.decisions.services_of(subject)
         shadow = imports.shadow
         pending = imports.planner.rerouting & services

@@ -112,7 +112,7 @@ class Explanations:
         explanation = defects.attempt("explaining", key, partial(self._explain, key, address))
         explanation = explanation or self._unexplained(key, address)
         explanation["warnings"][:0] = (f"{problem}." for problem in defects.problems(key))
-        for cluster, keys in sorted(self.local.imports.inventory.others.unreadable.items()):
+        for cluster, keys in sorted(self.local.imports.inventory.remote_view.unreadable.items()):
             if key in keys:
                 explanation["warnings"].append(
                     f"An internal error keeps {cluster} from publishing {key}, so its last written "
@@ -179,7 +179,7 @@ class Explanations:
             "cluster": self.config.cluster,
             "namespace": key.namespace,
             "service": key.name,
-            "service_exists": self.local.source.local(key).standing
+            "service_exists": self.local.source.local(key).export_validity
             is not ExportValidity.NO_SERVICE,
             "address": address,
             "endpoints": endpoints,
@@ -194,7 +194,7 @@ class Explanations:
 
     def _last_known(self, places: _Places, address: str | None) -> dict[str, list[str]]:
         """Return the written addresses of clusters for which the replica has no state."""
-        known = {self.config.cluster, *self.local.imports.inventory.others.heard_at()}
+        known = {self.config.cluster, *self.local.imports.inventory.remote_view.heard_at()}
         addresses_by_cluster: dict[str, list[str]] = {}
         for cluster, written in places:
             if cluster not in known and address in {None, written}:

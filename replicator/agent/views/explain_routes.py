@@ -144,7 +144,7 @@ class ServiceRoutes:
         """Say why a cluster's endpoints may be outdated; empty if they are current."""
         if cluster == self.view.cluster:
             return ""
-        age = self._report.planner.inventory.others.staleness(cluster)
+        age = self._report.planner.inventory.remote_view.staleness(cluster)
         if age is None:
             return "is known only from EndpointSlices written here earlier"
         if age < LAGGING_RELAYED_SECONDS:

@@ -48,7 +48,7 @@ class FailedOptIns:
             orphans = {
                 local.key: local
                 for local in self._services()
-                if local.standing is ExportValidity.NO_SERVICE
+                if local.export_validity is ExportValidity.NO_SERVICE
             }
             for orphan in similar(key, orphans)[:_COMPARED]:
                 yield from self.of(orphans[orphan]) if self._meant(orphan) == key else ()
@@ -60,7 +60,7 @@ class FailedOptIns:
                 continue
             code: Code = "annotation_ignored" if item.reason == BAD_ANNOTATION else "export_ignored"
             message, _, cure = f"{item.object}: {item.detail}".rpartition("; ")
-            is_missing = service.standing is ExportValidity.NO_SERVICE
+            is_missing = service.export_validity is ExportValidity.NO_SERVICE
             if is_missing and (meant := self._meant(service.key)):
                 cure += f" (did you mean {meant}?)"
             yield Problem(code, message, cure, services=(str(service.key),))
@@ -80,4 +80,4 @@ class FailedOptIns:
 
 
 def _is_unexported(service: LocalService) -> bool:
-    return service.standing is ExportValidity.VALID and service.export is None
+    return service.export_validity is ExportValidity.VALID and service.export is None

@@ -47,7 +47,7 @@ class Gauges:
     metrics: Metrics
     clusters: Callable[[], list[ClusterRow]]
     replica: Replica
-    others: RemoteView
+    remote_view: RemoteView
     links: Links
     local: LocalCluster
     health: Health
@@ -153,7 +153,7 @@ class Gauges:
         for cluster, measured in offsets.items():
             metrics.clock_offset_seconds.labels(cluster=cluster).set(measured.offset_ns * _NS)
             metrics.clock_skew_seconds.labels(cluster=cluster).set(measured.offset_ns * _NS)
-        needed = {peer for peer in self.others.expected() if not self.links.is_left_out(peer)}
+        needed = {peer for peer in self.remote_view.expected() if not self.links.is_left_out(peer)}
         metrics.peer_connected.clear()
         for peer in connected | needed:
             metrics.peer_connected.labels(peer=peer).set(float(peer in connected))

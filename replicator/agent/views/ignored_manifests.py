@@ -43,16 +43,16 @@ def ignored_policy(config: Config, service: LocalService) -> Iterator[Problem]:
         "policy_ignored",
         f"{service.key}: the target files ignore {', '.join(names)}, and can list any cluster "
         "as ready",
-        cure if service.joined else f"{_MAKE_GLOBAL}, and {cure}",
+        cure if service.global_service else f"{_MAKE_GLOBAL}, and {cure}",
         services=(str(service.key),),
     )
 
 
 def _restrictions(service: LocalService) -> list[str]:
     """Return the annotations that would keep some cluster out of use."""
-    if service.joined is None:
+    if service.global_service is None:
         return [name for name in ROUTING_NAMES if name in service.misplaced]
-    annotations = service.joined.annotations
+    annotations = service.global_service.annotations
     policy, _ = read_policy(annotations, GLOBAL_DEFAULT)
     if policy.affinity is Affinity.NONE:
         return [] if REST in policy.failover.order else [FAILOVER]
@@ -77,7 +77,7 @@ def ignored_objects(config: Config, source: ServiceCatalog, key: ServiceKey) -> 
 def _needing_api_server(
     config: Config, source: ServiceCatalog, key: ServiceKey
 ) -> Iterator[tuple[str, str]]:
-    service = source.local(key).joined
+    service = source.local(key).global_service
     if source.has(IMPORT_KIND, key):
         cure = "delete it; a policy needs a global Service, and target.mode mcs for the files"
         yield "the ServiceImport and its policy have no effect", cure

@@ -45,7 +45,7 @@ class PeerViews:
     links: Links
     remote_queries: RemoteQueries
     agreement: Agreement
-    others: RemoteView
+    remote_view: RemoteView
     clock: Clock
     tls: LiveTls
 
@@ -57,7 +57,9 @@ class PeerViews:
         for session in self.replica.sessions.values():
             if session.peer is not None:
                 sessions.setdefault(session.cluster, session)
-        configured = self.others.expected() | ({self.replica.me.cluster} & self.links.peers.keys())
+        configured = self.remote_view.expected() | (
+            {self.replica.me.cluster} & self.links.peers.keys()
+        )
         return [
             self._peer(cluster, sessions.get(cluster), now)
             for cluster in sorted(configured | sessions.keys())
@@ -70,7 +72,7 @@ class PeerViews:
         """
         if cluster == self.replica.me.cluster:
             return self.remote_queries.answering(path)
-        if cluster not in self.others.expected():
+        if cluster not in self.remote_view.expected():
             self.replica.decisions.check_known(cluster)
         return await self.remote_queries.ask(cluster, path)
 

@@ -266,8 +266,8 @@ class RoutingReport:
         keys = {key for group in groups if Output.GLOBAL in group.outputs for key in group.keys}
         for key in sorted(keys):
             local = inventory.source.local(key)
-            if local.joined is not None and allows_fallback(local, Output.GLOBAL):
-                policy, _ = read_policy(local.joined.annotations, GLOBAL_DEFAULT)
+            if local.global_service is not None and allows_fallback(local, Output.GLOBAL):
+                policy, _ = read_policy(local.global_service.annotations, GLOBAL_DEFAULT)
                 if policy.fallback and policy.affinity is not Affinity.NONE:
                     return str(key)
         return None

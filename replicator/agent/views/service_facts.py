@@ -10,7 +10,7 @@ from clusters.model import Endpoints, ExportValidity, LocalService, ServiceKey
 from clusters.multicluster.offer import read_offer
 from clusters.multicluster.plan import observed_of
 from clusters.multicluster.service_import import allocated_families
-from clusters.names import derived_name, is_joined, is_ours
+from clusters.names import derived_name, is_of_global_service, is_ours
 from clusters.policy import BACKEND, REST
 from clusters.reading.global_service import NODE_LOCAL
 from clusters.reading.opt_in import BAD_ANNOTATION, EXPORT_ANNOTATION, GLOBAL_ANNOTATION
@@ -54,19 +54,21 @@ class FactReader:
         self.kept = local.exporter.kept
         self.failing = set() if writer is None else writer.all_blocked()
         self.waiting = {} if writer is None else writer.waiting
-        others = self._inventory.others
+        remote_view = self._inventory.remote_view
         self.update_indexes()
         self._clusters = sorted([self._here, *self._inventory.remote_clusters()])
-        self._known = {self._here, *others.heard_at(), *self._inventory.written_clusters()}
+        self._known = {self._here, *remote_view.heard_at(), *self._inventory.written_clusters()}
         self._heard = {self._here} | {
             name
-            for name, heard_at in others.heard_at().items()
-            if heard_at is not None and (others.staleness(name) or 0) < LAGGING_RELAYED_SECONDS
+            for name, heard_at in remote_view.heard_at().items()
+            if heard_at is not None and (remote_view.staleness(name) or 0) < LAGGING_RELAYED_SECONDS
         }
 
     def update_indexes(self) -> None:
         """Call this after other tasks have run: an index that a snapshot replaced is unusable."""
-        self.indexes = {remote.origin: remote.index for remote in self._inventory.others.remotes()}
+        self.indexes = {
+            remote.origin: remote.index for remote in self._inventory.remote_view.remotes()
+        }
 
     def read(self, key: ServiceKey, *, after_failover: bool = False) -> Iterator[ServiceFacts]:
         """Yield the facts of each output, or what they would be without the local pods."""
@@ -80,7 +82,7 @@ class FactReader:
         elif not outputs and self._inventory.is_import_frozen(key):
             return
         elif Output.GLOBAL not in outputs and (
-            not outputs or view.local.joined or _typo(view.local)
+            not outputs or view.local.global_service or _typo(view.local)
         ):
             outputs = (Output.GLOBAL, *outputs)
         for output in outputs:
@@ -141,9 +143,9 @@ class FactReader:
         if local.export is None and key in self.kept:
             cure = "correct the file, which `replicator doctor` names"
             return cure, f"a source file in {self._here} has been invalid since its agent started"
-        if local.standing is ExportValidity.VALID or local.export is not None:
+        if local.export_validity is ExportValidity.VALID or local.export is not None:
             return self._export_cure(local), ""
-        is_missing = local.standing is ExportValidity.NO_SERVICE
+        is_missing = local.export_validity is ExportValidity.NO_SERVICE
         failed = next((item for item in local.skipped if item.reason in REASONS), None)
         if failed is None:
             return "", ""
@@ -153,13 +155,13 @@ class FactReader:
         return (failed.detail or "").rpartition("; ")[2], cause
 
     def _export_cure(self, local: LocalService) -> str:
-        is_unexported = local.export is None and local.standing is ExportValidity.VALID
+        is_unexported = local.export is None and local.export_validity is ExportValidity.VALID
         if not is_unexported or not Endpoints.of(local.endpoints).ready:
             return ""
         export = "create a ServiceExport with the Service's name"
         if self._config.source.export is ExportMode.ANNOTATED:
             export = f'annotate the Service with {EXPORT_ANNOTATION}: "true"'
-        exports = self._inventory.others.exports(local.key)
+        exports = self._inventory.remote_view.exports(local.key)
         if not exports:
             return _typo(local) or f"{_MAKE_GLOBAL}, or {export}"
         is_imported = any(read_offer(name, offered) for name, offered in exports.items())
@@ -200,7 +202,7 @@ class FactReader:
     ) -> set[Use]:
         """Return what the existing objects serve, for a route that is not in effect."""
         target = self._inventory.target
-        service = view.local.joined
+        service = view.local.global_service
         objects = target.owned(view.key) if target and not _is_node_local(view, output) else ()
         needs_ip = output is Output.IMPORT and view.imported and not view.imported.headless
         if needs_ip and not any(manifest["kind"] == "Service" for manifest in objects):
@@ -212,7 +214,7 @@ class FactReader:
             addresses = serving_addresses(manifest)
             if addresses and not is_ours(manifest):  # Another importer's, in shadow mode.
                 served.update(use for use in uses if use[0] in {"", manifest.get("addressType")})
-            elif addresses and is_joined(manifest) == (output is Output.GLOBAL):
+            elif addresses and is_of_global_service(manifest) == (output is Output.GLOBAL):
                 written |= addresses
         # An outdated slice may list pods that are gone or unreachable.
         live = (pod for offer in offers if not offer.unreachable for pod in offer.usable)
@@ -241,7 +243,7 @@ class FactReader:
         if key in self.waiting:
             message = f"the namespace {key.namespace} is missing or terminating in {here}"
             yield self._barrier(message, "create the namespace", Step.NOT_OPTED_IN)
-        if output is Output.GLOBAL and view.local.standing is not ExportValidity.VALID:
+        if output is Output.GLOBAL and view.local.export_validity is not ExportValidity.VALID:
             message = f"{here} has neither a global Service nor a ServiceImport of that name"
             cure = f'create the Service with the annotation {GLOBAL_ANNOTATION}: "true"'
             yield self._barrier(message, cure, Step.NOT_OPTED_IN)
@@ -301,7 +303,7 @@ class FactReader:
         )
 
     def _undrain(self, cluster: str, key: ServiceKey) -> str:
-        rules = self._inventory.others.rules
+        rules = self._inventory.remote_view.rules
         if not rules.traffic(cluster, key).last:
             return ""
         is_whole = rules.traffic(cluster, ServiceKey("", "")).last

@@ -194,7 +194,9 @@ class ServiceStates:
         if left:
             return True
         local = self._planner.inventory.source.local(key)
-        only_has_clients = local.joined and not (local.joined.selects or local.joined.backend)
+        only_has_clients = local.global_service and not (
+            local.global_service.selects or local.global_service.backend
+        )
         return local.export is not None and not only_has_clients
 
     def _lacks_backup(self, key: ServiceKey, route: Summary) -> bool:

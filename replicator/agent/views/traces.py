@@ -100,7 +100,9 @@ class Survey:
         self._shared: Collection[ServiceKey] = ()
         """The local services that another cluster exports."""
         if self._inventory.listed:
-            self._shared = self._inventory.others.services() & self._inventory.source.services()
+            self._shared = (
+                self._inventory.remote_view.services() & self._inventory.source.services()
+            )
 
     def suspects(self) -> set[ServiceKey]:
         """Return the services whose clients may have no working endpoint."""
@@ -125,9 +127,9 @@ class Survey:
         if Output.GLOBAL in outputs and self._planner.renderer.writes(key):
             return False
         local = self._inventory.source.local(key)
-        if local.standing is not ExportValidity.VALID or Endpoints.of(local.endpoints).ready:
+        if local.export_validity is not ExportValidity.VALID or Endpoints.of(local.endpoints).ready:
             return False
-        if local.joined is not None:
+        if local.global_service is not None:
             return True
         is_included = self._inventory.settings.namespaces.admits_service(key)
         return is_included and (not outputs or bool(local.skipped)) and bool(self.ready_in(key))
@@ -155,7 +157,7 @@ class Survey:
 
     def _may_be_mistaken(self, key: ServiceKey) -> bool:
         """Rule out an outage or a drain of the standby, which can affect every service."""
-        rules = self._inventory.others.rules
+        rules = self._inventory.remote_view.rules
         down = self._inventory.unreachable
         return any(
             name not in down and index.stated(key) and not rules.traffic(name, key).drained

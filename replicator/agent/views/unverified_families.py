@@ -119,7 +119,7 @@ class UnverifiedFamilies:
     def _assigned_families(self, key: ServiceKey) -> Iterator[str]:
         """Yield the families of a service's local Service that the cluster must have."""
         inventory = self._router.inventory
-        if (service := inventory.source.local(key).joined) is not None:
+        if (service := inventory.source.local(key).global_service) is not None:
             # A headless Service without a selector gets both families in any cluster.
             yield from service.families if service.selects or not service.headless else ()
             return

@@ -46,7 +46,9 @@ class ApiServer(SimulatedCluster):
 
     def local(self, key: ServiceKey) -> LocalService:
         """Return the site's service as a global Service."""
-        return replace(self._site.local(key), joined=self._service if key == self.key else None)
+        return replace(
+            self._site.local(key), global_service=self._service if key == self.key else None
+        )
 
     def owned(self, key: ServiceKey) -> tuple[Manifest, ...]:
         """Return the written slices of a service."""

@@ -605,13 +605,13 @@ def test_a_service_export_status_change_marks_owned_objects_but_not_the_local_se
 
 def test_export_validity_reflects_the_services_existence_and_type() -> None:
     found = multicluster()
-    assert found.local(CART).standing is ExportValidity.NO_SERVICE
+    assert found.local(CART).export_validity is ExportValidity.NO_SERVICE
     found.upsert(object_of("ServiceExport", "cart"))
-    assert found.local(CART).standing is ExportValidity.NO_SERVICE
+    assert found.local(CART).export_validity is ExportValidity.NO_SERVICE
     found.upsert(object_of("Service", "cart", spec={"type": "ExternalName"}))
-    assert found.local(CART).standing is ExportValidity.INVALID_TYPE
+    assert found.local(CART).export_validity is ExportValidity.INVALID_TYPE
     found.upsert(object_of("Service", "cart", spec={"type": "ClusterIP"}))
-    assert found.local(CART).standing is ExportValidity.VALID
+    assert found.local(CART).export_validity is ExportValidity.VALID
 
 
 @pytest.mark.parametrize(

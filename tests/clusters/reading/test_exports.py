@@ -74,7 +74,7 @@ def test_the_export_mode_selects_which_services_are_exported(
 def test_opt_in_annotations_are_case_insensitive(value: str, *, meant: bool) -> None:
     names = ("replicator.dev/export", "replicator.dev/global")
     found = facts(metadata={"annotations": dict.fromkeys(names, value)})
-    assert (found.annotated, found.joined is not None) == (meant, meant)
+    assert (found.annotated, found.global_service is not None) == (meant, meant)
 
 
 def test_an_exports_age_comes_from_the_object_that_exported_it() -> None:

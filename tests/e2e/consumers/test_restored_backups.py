@@ -65,7 +65,7 @@ async def test_slices_of_an_unknown_cluster_can_be_drained_and_forgotten(
     derived = (await shared_mesh.expect_import("fjord", "pay", {"mesa"})).derived["metadata"][
         "name"
     ]
-    joined, imported = SliceOwner(proxied=name, joined=True), SliceOwner(proxied=derived)
+    joined, imported = SliceOwner(proxied=name, is_global=True), SliceOwner(proxied=derived)
     await fjord.api.create(SLICES, slice_of("atoll", name, "10.60.0.1", joined))
     await fjord.api.create(SLICES, slice_of("atoll", "pay", "10.60.0.2", imported))
     await fjord.doctor("backup", "replicator drain atoll", "replicator forget atoll")

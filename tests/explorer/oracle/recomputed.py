@@ -98,7 +98,7 @@ class _Comparison:
             index = NodeIndex()
             index.update(view)
             yield "node-index", key, _nodes(self._held.nodes, key), _nodes(index, key)
-        settings, others = fresh.inventory.settings, fresh.inventory.others
+        settings, others = fresh.inventory.settings, fresh.inventory.remote_view
         renderer = ObjectRenderer(settings.namespaces, self._world.clock.wall_ns, others.member)
         written = {output: routes[output] for output in view.outputs}
         writes = renderer.render(RoutedService(view, written, view.owned, keep_import=True))
@@ -148,8 +148,8 @@ def _inventory_without_caches(held, objects):
     inventory.source = inventory.target = catalog
     inventory.owned, inventory._merges = catalog.owned, {}
     inventory._slices = OwnSlices(held.settings.allowed)
-    inventory.others = copy(held.others)
-    inventory.others._reads = {}
+    inventory.remote_view = copy(held.remote_view)
+    inventory.remote_view._reads = {}
     inventory.withdrawals = deepcopy(held.withdrawals, {id(silence): silence})
     return inventory
 

@@ -105,7 +105,7 @@ async def test_restoring_an_older_journal_resurrects_no_endpoint(agents: AgentHa
     written: list[Any] = []
     mesa.local.target.apply = _recording(mesa.local.target.apply, written)  # type: ignore[union-attr, method-assign]
     await agents.until(lambda: mesa.local.target is not None and mesa.local.target.health().synced)
-    assert len(mesa.others.view(ServiceKey("shop", "cart"))["fjord"]) == 2, (
+    assert len(mesa.remote_view.view(ServiceKey("shop", "cart"))["fjord"]) == 2, (
         "the store is the older one"
     )
     mesa.local.imports.queue.add(ServiceKey("shop", "cart"))
@@ -113,7 +113,7 @@ async def test_restoring_an_older_journal_resurrects_no_endpoint(agents: AgentHa
     for other in ("fjord", "tundra"):
         agents.network.heal("mesa", other)
     await agents.until(lambda: agents.is_synced("mesa"))
-    await agents.until(lambda: len(mesa.others.view(ServiceKey("shop", "cart"))["fjord"]) == 1)
+    await agents.until(lambda: len(mesa.remote_view.view(ServiceKey("shop", "cart"))["fjord"]) == 1)
     await agents.until(lambda: mesa.local.imports.queue.idle)
     assert written == []
     assert agents.file_versions("mesa") == before
@@ -264,7 +264,7 @@ async def test_a_stale_cluster_is_written_not_ready_and_restored_when_it_returns
     await agents.stop("mesa")
     await agents.start("mesa")
     await agents.until(lambda: agents.is_synced("mesa"))
-    await agents.until(lambda: (agents["mesa"].others.staleness("fjord") or 0.0) > 4.0)
+    await agents.until(lambda: (agents["mesa"].remote_view.staleness("fjord") or 0.0) > 4.0)
     assert silent()
     assert agents.file_versions("mesa") == written
 
@@ -287,11 +287,11 @@ async def test_a_stale_cluster_that_returns_empty_keeps_its_slices_until_they_ar
         agents.network.cut("fjord", other)
         agents.network.sever("fjord", other)
     (agents.folder / "fjord" / "source" / "cart-aa1.yaml").unlink()
-    await agents.until(lambda: (mesa.others.staleness("fjord") or 0.0) > 3.2)
+    await agents.until(lambda: (mesa.remote_view.staleness("fjord") or 0.0) > 3.2)
     for other in ("mesa", "tundra"):
         agents.network.heal("fjord", other)
     await agents.until(lambda: mesa.views.status()["withdrawals_held"])
-    assert mesa.others.view(ServiceKey("shop", "cart")) == {}, "it is committed"
+    assert mesa.remote_view.view(ServiceKey("shop", "cart")) == {}, "it is committed"
     row = {"service": "shop/cart", "cluster": "fjord", "removed": 2, "written": 2}
     status = await agents.query("mesa", "status")
     assert status["withdrawals_held"] == [row]

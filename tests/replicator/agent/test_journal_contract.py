@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crdt import Entry
-from replicator.agent.storage.journal import Journal, OwnBatch, OwnState, RemoteState
+from replicator.agent.storage.journal import Journal, OwnState, RemoteState, StoredBatch
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
 from tests.support.memory_journal import Disk, MemoryJournal
@@ -23,8 +23,8 @@ Open = Callable[[], Awaitable[Journal]]
 
 def batch(
     *entries: Entry, stamp: int = 1, floor: int = 0, head: bytes | None = b"head"
-) -> OwnBatch:
-    return OwnBatch(1, stamp + 5, stamp, head, entries, floor)
+) -> StoredBatch:
+    return StoredBatch(1, stamp + 5, stamp, head, entries, floor)
 
 
 def commit(
@@ -64,7 +64,7 @@ async def test_a_new_journal_is_empty(reopen: Open) -> None:
 
 async def test_own_state_survives_a_restart_exactly(reopen: Open) -> None:
     entries = ((b"\x00\xff", 1, ADD, b""), (b"e" * 65_536, LARGEST, ADD, bytes(range(256))))
-    await (await reopen()).persist_own(OwnBatch(LARGEST, LARGEST, LARGEST, b"", entries, 0))
+    await (await reopen()).persist_own(StoredBatch(LARGEST, LARGEST, LARGEST, b"", entries, 0))
     state = OwnState(LARGEST, LARGEST, LARGEST, b"", list(entries))
     assert await (await reopen()).load() == (state, [])
 
@@ -311,14 +311,14 @@ _STEP = st.one_of(
 @settings(max_examples=40, deadline=None)
 @given(steps=st.lists(_STEP, max_size=8))
 async def test_sqlite_and_memory_journals_agree_after_any_writes(
-    tmp_path_factory: pytest.TempPathFactory, steps: list[OwnBatch | Store]
+    tmp_path_factory: pytest.TempPathFactory, steps: list[StoredBatch | Store]
 ) -> None:
     folder = tmp_path_factory.mktemp("state")
     journals = [await Journal.open(folder), MemoryJournal()]
     try:
         for journal in journals:
             for step in steps:
-                if isinstance(step, OwnBatch):
+                if isinstance(step, StoredBatch):
                     await journal.persist_own(step)
                 else:
                     await journal.persist_remote([step])

@@ -14,7 +14,7 @@ from replicator.agent.storage.journal import Journal
 _WRITER = """
 import asyncio, sys
 from pathlib import Path
-from replicator.agent.storage.journal import Journal, OwnBatch
+from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.replication.effects import Store
 
 SIZE = 20
@@ -33,7 +33,7 @@ async def main():
             Store("mesa", b"%d" % number, b"r", entries(number), 0, False)
         ])
         await journal.persist_own(
-            OwnBatch(1, number + 5, number, b"%d" % number, entries(number), 0)
+            StoredBatch(1, number + 5, number, b"%d" % number, entries(number), 0)
         )
         print(number, flush=True)
 

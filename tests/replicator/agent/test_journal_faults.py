@@ -15,16 +15,16 @@ from pathlib import Path
 import pytest
 
 from replicator.agent.storage.database import explain
-from replicator.agent.storage.journal import Journal, OwnBatch
+from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.errors import JournalError
 from replicator.replication.effects import Store
 
 NOBODY = 65_534
 
 
-def batch(first: int, count: int = 400, size: int = 100) -> OwnBatch:
+def batch(first: int, count: int = 400, size: int = 100) -> StoredBatch:
     entries = tuple((b"element %d" % n, n, 0, b"v" * size) for n in range(first, first + count))
-    return OwnBatch(1, first + count, first + count, b"head", entries, 0)
+    return StoredBatch(1, first + count, first + count, b"head", entries, 0)
 
 
 def remote(first: int, count: int = 400) -> Store:

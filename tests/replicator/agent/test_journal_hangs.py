@@ -5,14 +5,14 @@ import asyncio
 import pytest
 
 from replicator.agent.storage import database, journal
-from replicator.agent.storage.journal import Journal, OwnBatch
+from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.errors import JournalError
 from tests.support.clock import FakeClock
 from tests.support.hangs import Gate
 
 
 def batch(stamp=1):
-    return OwnBatch(1, stamp, stamp, b"head", (), 0)
+    return StoredBatch(1, stamp, stamp, b"head", (), 0)
 
 
 def behind(gates, work):

@@ -81,7 +81,7 @@ class ImportingCluster:
     """A cluster that attaches the remote endpoints to a global Service."""
 
     def __init__(self, count: int, own: tuple[Endpoint, ...] = ()) -> None:
-        here = LocalService(CART, own, joined=GlobalService("uid", (Port("http", 80),)))
+        here = LocalService(CART, own, global_service=GlobalService("uid", (Port("http", 80),)))
         others = FakeRemoteView(view=lambda _: {"mesa": self.index.recall(CART, self.last)})
         cluster = StaticCluster(lambda _: here, lambda _: self.written)
         self.planner = planner_of(cluster, others, FakeClock(), mcs=True)

@@ -58,7 +58,7 @@ class PlannerHarness:
     def export_locally(self, **fields: Any) -> None:
         endpoints = (Endpoint("10.1.0.1", WEB),)
         self.local = LocalService(
-            CART, endpoints, export(2, **fields), standing=ExportValidity.VALID
+            CART, endpoints, export(2, **fields), export_validity=ExportValidity.VALID
         )
 
     def export_remotely(self, **fields: Any) -> None:
@@ -141,7 +141,9 @@ def test_an_import_has_slices_of_local_and_remote_exports() -> None:
 def test_an_import_omits_local_endpoints_that_are_not_exported() -> None:
     harness = PlannerHarness()
     harness.export_locally()
-    harness.local = LocalService(CART, harness.local.endpoints, None, standing=ExportValidity.VALID)
+    harness.local = LocalService(
+        CART, harness.local.endpoints, None, export_validity=ExportValidity.VALID
+    )
     harness.export_remotely()
     harness.settle()
     assert sources(harness) == ["mesa"]
@@ -205,7 +207,7 @@ class ReadCountingManifest(dict[str, Any]):
 def plan_writes(
     planner, view: list[Endpoint], existing: list[ReadCountingManifest]
 ) -> list[SliceChange]:
-    planner.inventory.others.view = lambda _: {"mesa": view}
+    planner.inventory.remote_view.view = lambda _: {"mesa": view}
     planner.inventory.owned = lambda _: existing
     return list(planner.plan(CART))
 

@@ -29,7 +29,7 @@ def test_a_remote_change_queues_a_service_only_if_it_is_or_was_imported(state, q
     clock, touched = FakeClock(), []
     joined = GlobalService("uid", ()) if "global" in state else None
     owned = [slice_of("cart-a")] if "written" in state else []
-    cluster = StaticCluster(lambda key: LocalService(key, joined=joined), lambda _: owned)
+    cluster = StaticCluster(lambda key: LocalService(key, global_service=joined), lambda _: owned)
     planner = planner_of(
         *(cluster, FakeRemoteView(), clock, queue := WorkQueue(clock)),
         mcs="directory" not in state,

@@ -115,7 +115,7 @@ def test_a_difference_resolved_while_differences_are_being_listed_is_omitted() -
 def test_a_global_service_is_compared_under_the_name_that_its_clients_use() -> None:
     harness = ShadowHarness()
     harness.exports = {}
-    harness.local = LocalService(CART, joined=GlobalService("u", WEB))
+    harness.local = LocalService(CART, global_service=GlobalService("u", WEB))
 
     assert harness.compare(["10.2.0.1"], foreign_slice(entry("10.2.0.1"), joined=True)) == []
     here, everywhere = "cart.shop.svc", "cart.shop.svc.clusterset.local"
