@@ -46,6 +46,11 @@ ANNOTATION_KEY = "replicator.dev/slice-key"
 ANNOTATION_LAST_VALID = "replicator.dev/last-valid"
 ANNOTATION_NAME_HOLDERS = "replicator.dev/name-holders"
 """A JSON object: each hostname that several clusters have published, and those clusters."""
+ANNOTATION_OMITTED = "replicator.dev/omitted"
+"""JSON list: turned-off entries that are left out of ``endpoints`` or listed as a fallback.
+
+Version 1.1 prefers an entry here to a listed one, so it recovers fallback endpoints as published.
+"""
 ANNOTATION_PODS = "replicator.dev/origin-pods"
 """An informational JSON object that maps addresses to pod names in the source cluster."""
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import orjson
+
 from clusters.model import Manifest, ServiceKey
-from clusters.names import Reference, is_imported, is_ours
+from clusters.names import ANNOTATION_OMITTED, Reference, is_imported, is_ours, text_of
 from clusters.reading.global_service import is_from_selector
 
 
@@ -49,10 +51,26 @@ class PodAddresses:
 
 def entries_of(manifest: Manifest) -> list[tuple[str, Manifest]]:
     """Return each well-formed entry of a slice with its first address."""
-    entries = manifest.get("endpoints")
+    return _with_addresses(manifest.get("endpoints"))
+
+
+def _omitted_entries_of(manifest: Manifest) -> list[tuple[str, Manifest]]:
+    """Return the entries that a managed slice records in its annotation."""
+    text = text_of(manifest, "annotations", ANNOTATION_OMITTED)
+    if not text:
+        return []
+    try:
+        return _with_addresses(orjson.loads(text))
+    except orjson.JSONDecodeError:
+        return []
+
+
+def _with_addresses(entries: object) -> list[tuple[str, Manifest]]:
+    if not isinstance(entries, list):
+        return []
     return [
         (addresses[0], entry)
-        for entry in (entries if isinstance(entries, list) else ())
+        for entry in entries
         if isinstance(entry, dict)
         and isinstance(addresses := entry.get("addresses"), list)
         and addresses
@@ -62,7 +80,8 @@ def entries_of(manifest: Manifest) -> list[tuple[str, Manifest]]:
 
 def _addresses(manifest: Manifest, owner: ServiceKey | None) -> dict[str, str]:
     if owner is not None:
-        return {address: owner.name for address, _ in entries_of(manifest)}
+        entries = entries_of(manifest) + _omitted_entries_of(manifest)
+        return {address: owner.name for address, _ in entries}
     # A team's own slice can name any address. A file has no UID, and no other team writes it.
     if manifest["metadata"].get("uid") and not is_from_selector(manifest):
         return {}

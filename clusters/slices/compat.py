@@ -8,6 +8,7 @@ from clusters.model import Manifest, ServiceKey
 from clusters.names import (
     ANNOTATION_LAST_VALID,
     ANNOTATION_NAME_HOLDERS,
+    ANNOTATION_OMITTED,
     JOINED_PREFIX,
     LABEL_HEADLESS,
     LABEL_PROXIED,
@@ -20,7 +21,6 @@ from clusters.names import (
 from clusters.slices.observed import is_proxied, observe
 from clusters.slices.published import (
     ANNOTATION_FORMAT,
-    ANNOTATION_OMITTED,
     ANNOTATION_PUBLISHED,
     ANNOTATION_ZONES,
 )

@@ -33,6 +33,7 @@ from clusters.names import (
     ANNOTATION_KEY,
     ANNOTATION_LAST_VALID,
     ANNOTATION_NAME_HOLDERS,
+    ANNOTATION_OMITTED,
     ANNOTATION_PODS,
     LABEL_HEADLESS,
     LABEL_MANAGED_BY,
@@ -60,7 +61,6 @@ from clusters.reading.objects import (
 from clusters.slices import published
 from clusters.slices.published import (
     ANNOTATION_FORMAT,
-    ANNOTATION_OMITTED,
     ANNOTATION_PUBLISHED,
     ANNOTATION_ZONES,
     FALLBACK_CONDITIONS,

@@ -23,6 +23,7 @@ from clusters.model import (
     Skipped,
 )
 from clusters.names import (
+    ANNOTATION_OMITTED,
     ANNOTATION_PODS,
     LABEL_HEADLESS,
     LABEL_PROXIED,
@@ -42,7 +43,6 @@ from clusters.slices import published
 from clusters.slices.manifest import ORDER, OWN_ANNOTATIONS, OWN_LABELS, Desired, Unit
 from clusters.slices.published import (
     ANNOTATION_FORMAT,
-    ANNOTATION_OMITTED,
     ANNOTATION_PUBLISHED,
     ANNOTATION_ZONES,
 )

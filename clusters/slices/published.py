@@ -24,11 +24,6 @@ FORMAT_1_8 = "1.8"
 """The format of a slice whose endpoints have a ``targetRef``, or that records name holders."""
 ANNOTATION_PUBLISHED = "replicator.dev/published"
 """JSON object: the first address of each turned-off endpoint, and its published conditions."""
-ANNOTATION_OMITTED = "replicator.dev/omitted"
-"""JSON list: turned-off entries that are left out of ``endpoints`` or listed as a fallback.
-
-Version 1.1 prefers an entry here to a listed one, so it recovers fallback endpoints as published.
-"""
 ANNOTATION_ZONES = "replicator.dev/zones"
 """JSON object: the first addresses of the endpoints in each zone of the source cluster."""
 FALLBACK_CONDITIONS = {"ready": False, "serving": True, "terminating": True}

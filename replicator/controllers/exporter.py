@@ -157,7 +157,8 @@ class Exporter:
     async def _freeze(self, unknown_exports: UnknownExports) -> None:
         """Wait until the journal has every service that may be exported, and keep those."""
         stated = set(self._own.stated_services)
-        while not stated.issuperset(candidates := unknown_exports.candidates()):
+        has_journal = bool(stated)
+        while not stated >= (candidates := unknown_exports.candidates(has_journal=has_journal)):
             await self._clock.sleep(_PARTIAL_SECONDS)
         if unknown_exports.pending:
             unexported = {key for key in stated if self._cluster.local(key).export is None}

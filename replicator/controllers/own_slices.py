@@ -8,10 +8,15 @@ from operator import attrgetter, is_
 
 from clusters.addresses import AllowLists
 from clusters.model import Endpoint, Manifest, ServiceKey
-from clusters.names import is_dns_label, is_of_global_service, source_cluster_of, texts
+from clusters.names import (
+    ANNOTATION_OMITTED,
+    is_dns_label,
+    is_of_global_service,
+    source_cluster_of,
+    texts,
+)
 from clusters.reading.pod_addresses import entries_of
 from clusters.slices.observed import observe
-from clusters.slices.published import ANNOTATION_OMITTED
 from replicator.origins.elements import may_be_visible
 
 _MANIFEST = attrgetter("manifest")
@@ -46,7 +51,7 @@ class OwnSlice:
         self.name: str = manifest["metadata"]["name"]
         source = source_cluster_of(manifest) or ""
         self.cluster = source if is_dns_label(source) else ""
-        self.global_service = is_of_global_service(manifest)
+        self.is_global = is_of_global_service(manifest)
         self._allowed = allowed
 
     @cached_property

@@ -110,7 +110,7 @@ class ServiceView:
         """Return the slices that hold the last known state for an output."""
         if output in {Output.GLOBAL, Output.IMPORT}:
             is_global = output is Output.GLOBAL
-            return [own_slice for own_slice in self.slices if own_slice.global_service == is_global]
+            return [own_slice for own_slice in self.slices if own_slice.is_global == is_global]
         if output is Output.SLICES or not self.outputs:
             return self.slices
         return self.slices_of(self.outputs[0])

@@ -1,7 +1,8 @@
 """Finds the services that may be exported, while a new agent cannot list the ServiceExports.
 
-Publishing the cluster without such a service would withdraw its endpoints from every peer. The
-objects of its local ServiceImport, which are built-in resources, are the evidence of an export.
+Publishing the cluster without such a service would withdraw its endpoints from every peer. A
+local ServiceImport is the evidence of an export. If those cannot be listed either, only the agent's
+own imports leave objects behind, so a journal must name the exports beside another controller's.
 """
 
 from __future__ import annotations
@@ -34,19 +35,19 @@ class UnknownExports:
         while self.pending:
             await self._clock.sleep(_POLL_SECONDS)
 
-    def candidates(self) -> set[ServiceKey]:
+    def candidates(self, *, has_journal: bool) -> set[ServiceKey]:
         """Return the Services that may have one of the pending ServiceExports."""
         if not self.pending:
             return set()
-        has_import_crd = any(
-            resource.served or not resource.synced
+        has_evidence = any(
+            resource.served if resource.synced else has_journal
             for resource in self._source.health().resources
             if resource.name == "serviceimports"
         )
         return {
             key
             for key in self._source.services()
-            if not has_import_crd or self._may_have_import(key)
+            if not has_evidence or self._may_have_import(key)
             if self._source.local(key).export_validity is not ExportValidity.NO_SERVICE
         }
 

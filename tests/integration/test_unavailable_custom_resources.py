@@ -134,9 +134,23 @@ async def test_a_new_agent_without_a_journal_tells_peers_if_nothing_was_exported
         await deploy(agents, with_export=False)
         await agents.stop("fjord")
         shutil.rmtree(folder / "fjord" / "state")
-        break_webhook(agents, "ServiceExport ServiceImport")
+        break_webhook(agents, "ServiceExport")
         await agents.settle(15)
         assert await tells_peers(agents)
+
+
+@pytest.mark.parametrize("kinds", ["ServiceExport", "ServiceExport ServiceImport"])
+@in_virtual_time
+async def test_a_new_agent_withdraws_no_export_whose_import_is_another_controllers(folder, kinds):
+    async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:
+        metadata = {"namespace": "shop", "name": "ledger"}
+        spec = {"type": "Headless", "ports": [{"name": "http", "port": 80}]}
+        agents.stores["fjord"].put({"kind": "ServiceImport", "metadata": metadata, "spec": spec})
+        await deploy(agents)
+        before = imported_objects(agents)
+        assert any(place[:2] == ("mesa", "EndpointSlice") for place in before)
+        await restart_with_broken_webhook(agents, kinds, 30)
+        assert imported_objects(agents) == before
 
 
 async def import_ledger(agents):

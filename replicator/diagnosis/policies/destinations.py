@@ -12,13 +12,13 @@ from clusters.addresses import numeric_key
 from clusters.model import MANAGED_BY
 from clusters.names import (
     ANNOTATION_LAST_VALID,
+    ANNOTATION_OMITTED,
     LABEL_MANAGED_BY,
     LABEL_PROXIED,
     LABEL_SERVICE,
     LABEL_SOURCE_CLUSTER,
 )
 from clusters.policy import BACKEND, FAILOVER, GLOBAL_DEFAULT, read_policy, recorded_policy
-from clusters.slices.published import ANNOTATION_OMITTED
 from replicator.diagnosis.policies.pods import Pod
 from replicator.diagnosis.policies.rules import ALL_PORTS, NODE_PORTS, Address, Port
 from replicator.formats import Json
