@@ -15,8 +15,8 @@ from replicator.routing.model import HEALTHY, Condition, Inputs, Reason, Verdict
 class Rank(IntEnum):
     """A score of how unfit a cluster is for traffic. Routing uses the lowest-scoring clusters.
 
-    A cluster's score is the sum of its faults, so of two unreachable clusters the undrained one
-    wins. A cluster that scores below ``STALE`` is expected to answer.
+    Each fault is one bit of the score, so of two unreachable clusters the undrained one wins. A
+    cluster that scores below ``STALE`` is expected to answer.
     """
 
     USABLE = 0

@@ -27,6 +27,7 @@ MAX_NAMED = 1000
 _ROUTES_PER_STEP = 200
 _SYMPTOMS_PER_STEP = 50
 _IN_NO_POD = frozenset({Step.PORTS, Step.FAMILY})
+"""No listed pod has the port or the IP family."""
 _DECLARED_IN_VAIN = _IN_NO_POD | {Step.NO_PODS, Step.NOT_READY}
 """Why a port or an IP family can lack endpoints at all times, in which case nobody uses it."""
 
@@ -225,11 +226,12 @@ class ServiceStates:
         step = trace.step
         if step == Step.REFUSED:  # A policy that rejects only the probes looks the same.
             return ServiceState.UNSERVED if self._has_worked(key) else ServiceState.UNPROVEN
-        if trace.clients and step not in _DECLARED_IN_VAIN and not self._reader.could_fill_gap(key):
-            step = Step.PORTS  # A trace names an excluded cluster first, even if it would not help.
-        if not trace.clients or step not in _DECLARED_IN_VAIN:
+        affects_all_clients = not trace.clients
+        # A trace names an excluded cluster first, even if it would not help.
+        names_another_cause = step not in _DECLARED_IN_VAIN
+        if affects_all_clients or (names_another_cause and self._reader.could_fill_gap(key)):
             return ServiceState.UNSERVED
-        return self._of_gaps(key, step)
+        return self._of_gaps(key, Step.PORTS if names_another_cause else step)
 
     def _has_worked(self, key: ServiceKey) -> bool:
         """Whether a service whose pods refuse every probe had served its clients before."""
@@ -278,4 +280,5 @@ class ServiceStates:
             return False  # The pods that this failover has left are still listed.
         hiding = (name for name, index in self._reader.indexes.items() if index.hides_ready(key))
         still_listed = {*route.unfit, *hiding}
-        return not still_listed.issuperset(route.emptied)
+        with_deleted_pods = route.emptied.keys() - still_listed
+        return bool(with_deleted_pods)
