@@ -62,6 +62,10 @@ class ClusterHealth:
     """Part of the source has never been readable, so a missing service may still exist."""
     overdue: frozenset[str] = frozenset()
     """The custom resources that have never been listed, and for which the start did not wait."""
+    partial_services: frozenset[ServiceKey] = frozenset()
+    """The services of which only some addresses have ever been readable."""
+    is_new: bool = False
+    """This process has created the cluster's UID, so no peer accepts it in place of another."""
 
     @property
     def counters(self) -> dict[str, int]:

@@ -11,15 +11,18 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from clusters.base import ClusterHealth, KeySink, NamespaceSink, ResourceHealth, discard
 from clusters.clock import Clock
 from clusters.counters import Count, Series
 from clusters.errors import WriteError
-from clusters.folder.identity import UID_FILE, read_or_make_uid
+from clusters.folder.identity import UID_FILE, read_or_make_uid, read_uid
 from clusters.folder.own_files import OwnFiles
 from clusters.folder.source import Folder
+from clusters.folder.vacancies import FormerRun
+from clusters.folder.walk import walk_below
 from clusters.model import LocalService, Manifest, ServiceKey, SliceChange
 from clusters.names import Reference
 from clusters.reading.catalog import ServiceCatalog, Touched
@@ -28,6 +31,14 @@ from clusters.threads import Threads
 
 _WRITERS = min(32, (os.cpu_count() or 1) + 4)
 """Writes mostly wait for fsync, but serializing their YAML needs the CPU."""
+
+
+def _is_mount_point_only(source: Folder) -> bool:
+    """Whether a source that has lost its UID file has lost all manifests too."""
+    if not source.former.uid:
+        return False
+    walk = walk_below(source.root)
+    return source.root in walk.inodes and not walk.found
 
 
 class DirectoryCluster:
@@ -50,6 +61,7 @@ class DirectoryCluster:
         ``shared`` with another agent, only :meth:`apply` modifies it.
         """
         self._shared = shared
+        self._is_new = False
         kept = None if shared and source is not None else target
         self._directories = [directory for directory in (source, kept) if directory is not None]
         if not self._directories:
@@ -105,6 +117,13 @@ class DirectoryCluster:
             if directory is not None:
                 await directory.synced.wait()
 
+    def continue_from(self, former: FormerRun) -> None:
+        """Expect the source to be as the journal describes it. Call this before :meth:`uid`."""
+        if self._source is not None:
+            self._source.former = former
+            if former.addresses:
+                self._source.vacancies.await_root()
+
     async def uid(self) -> str:
         """Return the UID from the hidden UID file, creating the file on first use.
 
@@ -117,7 +136,18 @@ class DirectoryCluster:
         if self._source is None:
             with contextlib.suppress(OSError):
                 self._files.root.mkdir(parents=True, exist_ok=True)
-        uid = read_or_make_uid(self._directories)
+        stored = read_uid(self._directories)
+        source = self._source
+        if source is not None and stored is None and _is_mount_point_only(source):
+            source.uid = source.former.uid
+            source.vacancies.await_root()
+            return source.uid
+        uid = stored or read_or_make_uid(self._directories)
+        if source is not None:
+            self._is_new = stored is None
+            if stored is not None and source.former.published_ns is None:
+                source.vacancies.await_root()
+            source.former = replace(source.former, uid=uid)
         for directory in (self._source, self._target):
             if directory is not None and os.path.lexists(directory.root / UID_FILE):
                 directory.uid = uid
@@ -165,9 +195,16 @@ class DirectoryCluster:
             for name, directory in (("source", self._source), ("target", self._target))
             if directory is not None
         ]
-        errors = 0 if self._source is None else self._source.file_errors
-        partial = self._source is not None and self._source.partial
-        return ClusterHealth(tuple(resources), {Series(Count.FILE_ERRORS): errors}, partial=partial)
+        source = self._source
+        if source is None:
+            return ClusterHealth(tuple(resources), {Series(Count.FILE_ERRORS): 0})
+        return ClusterHealth(
+            tuple(resources),
+            {Series(Count.FILE_ERRORS): source.file_errors},
+            partial=source.partial,
+            partial_services=source.partial_services,
+            is_new=self._is_new,
+        )
 
     async def apply(self, change: SliceChange) -> None:
         if self._target is None:

@@ -4,9 +4,9 @@ A file that is renamed into place is complete, so it is loaded immediately. Any 
 a full scan, and a write or deletion takes effect after 0.1 s without further changes.
 
 A file that fails parsing or validation is counted as an error and keeps its last valid content, so
-a partial write never removes endpoints. Content is also kept after permission or I/O errors, and if
-the directory disappears or is replaced by an empty one. An object defined in two files is reported
-as an error; the first path in sort order wins.
+a partial write never removes endpoints. Content is also kept after permission or I/O errors, for a
+dangling link, and if a directory is absent (:mod:`clusters.folder.vacancies`). An object defined in
+two files is reported as an error; the first path in sort order wins.
 
 Hidden entries and symlinks to directories are skipped. Pipes and devices are never opened.
 """
@@ -24,8 +24,9 @@ import structlog
 
 from clusters.clock import Clock
 from clusters.defects import CURE, describe
+from clusters.errors import ClusterUnavailableError
 from clusters.file_watch import RESCAN_SECONDS, Moves, watching
-from clusters.folder.identity import UID_FILE, keep_uid
+from clusters.folder.identity import UID_FILE, keep_uid, read_uid
 from clusters.folder.manifest_file import (
     GONE,
     ManifestFile,
@@ -34,6 +35,7 @@ from clusters.folder.manifest_file import (
     counts,
     read_manifests,
 )
+from clusters.folder.vacancies import FormerRun, Vacancies
 from clusters.folder.walk import Walk, duplicate_error, stat_files, walk_below
 from clusters.model import Manifest, ServiceKey
 from clusters.names import Reference
@@ -58,6 +60,8 @@ class _File:
     """The current error. If the file is invalid, ``objects`` is its last valid content."""
     digest: bytes = b""
     was_valid: bool = False
+    services: set[ServiceKey] = field(default_factory=set)
+    """The services that the file has changed while it has never been valid."""
     seen: Signature | None = None
     """The most recently observed signature, first seen at ``since``."""
     since: float = 0.0
@@ -97,6 +101,9 @@ class Folder:
         """Set after the first complete scan."""
         self.uid: str | None = None
         """The content of the directory's UID file, if any, used to restore it after deletion."""
+        self.former = FormerRun()
+        """What the agent's last run knew, with the UID of this run."""
+        self.vacancies = Vacancies(root)
         self.file_errors = 0
         """The number of times a file was rejected since startup."""
         self.ignored: list[str] = []
@@ -109,6 +116,8 @@ class Folder:
         self._duplicates: set[Reference] = set()
         self._unreadable: dict[Path, str] = {}
         self._missing: str | None = None
+        self._was_partial = False
+        """Keeps :attr:`partial` set until the files that have become readable are loaded."""
         self._uid_lost = False
         """True if the UID file was missing at the last full scan."""
         self._logged: set[str] = set()
@@ -136,10 +145,19 @@ class Folder:
     @property
     def partial(self) -> bool:
         """Whether some content is unknown, because it has been invalid or unreadable throughout."""
+        return self._was_partial or self._has_unknown_content()
+
+    def _has_unknown_content(self) -> bool:
         failed = (file for file in self._files.values() if file.error is not None)
         return bool(self._unreadable) or any(
             not (file.was_valid or file.objects) for file in failed
         )
+
+    @property
+    def partial_services(self) -> frozenset[ServiceKey]:
+        """The services of files that have had an invalid address throughout."""
+        invalid = (file for file in self._files.values() if not file.was_valid)
+        return frozenset(key for file in invalid for key in file.services)
 
     def _problems(self) -> Iterator[str]:
         writes_hang = self._writers is not None and self._writers.hangs
@@ -217,19 +235,26 @@ class Folder:
         self._missing = self._check_root()
         self._uid_lost = self.uid is not None and not os.path.lexists(self.root / UID_FILE)
         walk = walk_below(self.root)
-        if self._missing is None and not walk.found and not walk.unreadable:
-            self._missing = self._check_replaced()
+        if self._belongs is not None:  # A dangling link in a target is replaced like a lost file.
+            walk.unreadable = {
+                path: error
+                for path, error in walk.unreadable.items()
+                if not os.path.islink(path)  # noqa: PTH114 - never raises
+            }
+        elif self._missing is None:
+            has_uid = not walk.found and self._has_own_uid()
+            lost_uid = self.uid is not None and not has_uid
+            walk.unreadable |= self.vacancies.review(
+                walk, self._files, has_uid=has_uid, lost_uid=lost_uid
+            )
         return walk
 
-    def _check_replaced(self) -> str | None:
-        """Return an error if the directory was replaced by an empty one rather than emptied."""
-        if self._belongs is not None or not self._files or not self._uid_lost:
-            return None
-        return (
-            f"the directory {self.root} was replaced by an empty one, so its last known "
-            "content stays in use; restore it, or accept the empty directory by writing "
-            f"{self.uid} into {self.root / UID_FILE}"
-        )
+    def _has_own_uid(self) -> bool:
+        """Whether the UID file shows that this is the source, and not just its mount point."""
+        try:
+            return read_uid([self.root]) == (self.uid or self.former.uid)
+        except ClusterUnavailableError:
+            return self.uid is not None
 
     async def _find(self, placed: frozenset[Path], *, full: bool) -> Walk:
         """Stat every file if ``full``, otherwise only the ``placed`` files."""
@@ -246,6 +271,7 @@ class Folder:
         Returns False if some changes are still pending.
         """
         async with self._lock:
+            self._was_partial = self.partial
             walk = await self._find(placed, full=full)
             now = self._clock.monotonic()
             settled = True
@@ -254,8 +280,8 @@ class Folder:
                 file = self._files.setdefault(path, _File())
                 seen = walk.found.get(path, GONE)
                 complete = path in placed and seen is not GONE
-                unknown = self._missing is not None or not walk.covers(path)
-                if seen == file.signature or (seen is GONE and unknown):
+                unknown = seen is GONE and (self._missing is not None or not walk.covers(path))
+                if seen == file.signature or unknown:
                     file.seen = None
                 elif seen != file.seen and not complete:
                     file.seen = seen
@@ -270,14 +296,15 @@ class Folder:
                     settled = await self._load(path, file) and settled
             for path in gone:  # Delete last, so that a rename never removes objects.
                 self._replace_objects(path, self._files.pop(path), {})
+            has_unread = any(file.unread for file in self._files.values())
+            self._was_partial &= has_unread
             self._log_new_problems()
             if settled and self._missing is None:
                 # A scan of renamed files alone says nothing about the files that it skipped.
-                if not self.synced.is_set() and not any(
-                    known.unread for known in self._files.values()
-                ):
+                if not self.synced.is_set() and not has_unread:
+                    self._unreadable |= self.vacancies.explain_losses(self.former, self.catalog)
                     self.synced.set()
-                if self.uid and self._uid_lost:
+                if self.uid and self._uid_lost and self.root not in self._unreadable:
                     # Restore it only after changes settle, so that `rm -r` can finish.
                     self._uid_lost = False
                     await self._reader.run(keep_uid, self.root, self.uid)
@@ -351,6 +378,8 @@ class Folder:
                 first = min(holders)
                 held = objects if first == path else self._files[first].objects
                 touched = self.catalog.upsert(held[ref])
+                if file.error and not file.was_valid:
+                    file.services |= touched.local
                 if not file.error:
                     for error in touched.errors:
                         _log.warning("folder_problem", detail=f"{first}: {error}")

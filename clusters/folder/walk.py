@@ -1,7 +1,7 @@
 """Scans a directory tree for manifest files and their signatures.
 
-Hidden entries and symlinks to directories are skipped. Paths with permission or I/O errors are
-distinguished from missing paths.
+Hidden entries and symlinks to directories are skipped. Paths with permission or I/O errors, and
+links to missing files, are distinguished from missing paths.
 """
 
 from __future__ import annotations
@@ -25,6 +25,9 @@ from clusters.names import Reference
 IGNORED_CURE = "use the extension .yaml, .yml or .json, and real directories instead of links"
 _LOOKALIKES = (".jsonl", ".ndjson", ".yam", *(f"{ending}.txt" for ending in ENDINGS))
 
+Inode = tuple[int, int]
+"""A device and an inode number."""
+
 
 @dataclass(slots=True)
 class Walk:
@@ -34,15 +37,21 @@ class Walk:
     found: dict[Path, Signature] = field(default_factory=dict)
     """The signature of each manifest file."""
     unreadable: dict[Path, str] = field(default_factory=dict)
-    """The error for each directory that could not be listed."""
+    """The error for each directory that could not be listed, and for each dangling link."""
     ignored: list[str] = field(default_factory=list)
     """A warning for each path that is not read but was probably meant to be."""
+    inodes: dict[Path, Inode] = field(default_factory=dict)
+    """The inode of each directory."""
+    empty: list[Path] = field(default_factory=list)
+    """The directories without a visible entry."""
+    modified_ns: int = 0
+    """The latest modification of a directory or manifest file."""
 
     def covers(self, path: Path) -> bool:
         """Return whether the scan covered ``path``, so that not finding it proves its absence."""
-        return is_below(path, self.top) and not any(
-            is_below(path, directory) for directory in self.unreadable
-        )
+        if path in self.unreadable or not is_below(path, self.top):
+            return False
+        return not any(is_below(path, directory) for directory in self.unreadable)
 
 
 def is_below(path: Path, directory: Path) -> bool:
@@ -95,17 +104,21 @@ def stat_files(paths: Iterable[Path], top: Path) -> Walk:
 def _list(directory: Path, walk: Walk) -> Iterator[Path]:
     """Record the files of one directory and yield its subdirectories."""
     try:
+        status = directory.stat()
+        walk.inodes[directory] = status.st_dev, status.st_ino
+        walk.modified_ns = max(walk.modified_ns, status.st_mtime_ns)
         with os.scandir(directory) as entries:
-            for entry in entries:
-                if entry.name.startswith("."):
-                    continue
-                path = directory / entry.name
-                if entry.is_dir(follow_symlinks=False):
-                    yield path
-                elif counts(path):
-                    _stat(path, walk)
-                elif _resembles_manifest(path) or os.path.isdir(path):  # noqa: PTH112 - never raises
-                    walk.ignored.append(f"{str(path)!r} is not read")
+            visible = [entry for entry in entries if not entry.name.startswith(".")]
+        if not visible:
+            walk.empty.append(directory)
+        for entry in visible:
+            path = directory / entry.name
+            if entry.is_dir(follow_symlinks=False):
+                yield path
+            elif counts(path):
+                _stat(path, walk)
+            elif _resembles_manifest(path) or os.path.isdir(path):  # noqa: PTH112 - never raises
+                walk.ignored.append(f"{str(path)!r} is not read")
     except OSError as error:
         if not is_absent(error):
             text = f"cannot list {directory}: {error.strerror}; give the agent read permission"
@@ -124,6 +137,10 @@ def _stat(path: Path, walk: Walk) -> None:
     except OSError as error:
         if not is_absent(error):
             walk.found[path] = UNKNOWN
+        elif os.path.islink(path):  # noqa: PTH114 - never raises
+            cure = "restore that file, or delete the link to remove its objects"
+            walk.unreadable[path] = f"{path} is a link to a missing file; {cure}"
     else:
         if signature is not None:
             walk.found[path] = signature
+            walk.modified_ns = max(walk.modified_ns, signature.modified_ns)

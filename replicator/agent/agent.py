@@ -20,6 +20,7 @@ from replicator.agent.leader.election import Leadership
 from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
+from replicator.agent.startup_gates import StartupGates
 from replicator.agent.storage.journal import Journal
 from replicator.agent.storage.recorder import Recorder
 from replicator.agent.views.remote_query import Answering, RemoteQueries
@@ -89,6 +90,8 @@ class Agent:
         inherited = leadership is not None and (leadership.elector.number or 0) > 1
         begun = Start(clock.monotonic(), empty, self.links.overlay.chosen, inherited)
         self._loop = Loop(replica, self, begun)
+        self.gates = StartupGates(replica, local.source, local.exporter, clock, begun.configured)
+        replica.serves_journal = False
         self.publisher = Publisher(
             loop=self._loop,
             journal=journal,
@@ -105,7 +108,7 @@ class Agent:
 
     def _may_publish(self) -> bool:
         elected = self.leadership is None or self.leadership.may_publish(self.replica.own.epoch)
-        return self._local.exporter.synced.is_set() and elected
+        return self._local.exporter.synced.is_set() and elected and self.gates.may_publish()
 
     def _vouches(self) -> bool:
         """Whether peers may take what this agent has published for the cluster's current state."""
@@ -119,6 +122,7 @@ class Agent:
             if self.leadership is not None:
                 self.leadership.exceed(self.replica.own.epoch - 1)
             self.replica.vouching = self._vouches()
+            self.replica.serves_journal = self.gates.serves_journal()
             self._loop.tick(now, self._clock.wall_ns())
             self._wake_workers()
             self._local.imports.review()

@@ -73,6 +73,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
     ignored = IgnoredInputs(config, local, replica, tls, failover.settings)
     optional = imports.companions, connections, xds
     health = Health(
+        gates=agent.gates,
         local=local,
         replica=replica,
         publisher=publisher,

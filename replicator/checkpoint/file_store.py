@@ -6,6 +6,7 @@ aside and replaced, whereas an unusable ConfigMap may be someone else's and is l
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Mapping
 from contextlib import suppress
@@ -22,6 +23,8 @@ from clusters.threads import Threads, hang_of
 from replicator.checkpoint.document import KEY, MAX_BYTES, CheckpointError, decode
 
 _FILE = "checkpoint.json.gz"
+_SHORTAGES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM})
+"""Errors that say nothing about the file, so the read is tried again."""
 _log = structlog.get_logger()
 
 
@@ -68,6 +71,9 @@ class FileStore:
         except FileNotFoundError:
             pass
         except OSError as error:
+            if error.errno in _SHORTAGES:
+                cure = "raise the agent's limit of open files or memory; it then reads the file"
+                raise ClusterError(f"read failed: {error.strerror}", cure=cure) from error
             self._discard(f"it cannot be read ({error.strerror})")
         except CheckpointError as error:
             self._discard(error.message)

@@ -38,6 +38,7 @@ class AgentState:
     """Stored decisions that failed verification. They stay stored and are tried at every read,
     because the cause may be a wrong trust bundle or clock."""
     _table: Table | None = None
+    _dormant: Mapping[Decision, object] | None = None
     _sorted: tuple[Decision, ...] = ()
 
     @property
@@ -53,13 +54,15 @@ class AgentState:
     def capture(self) -> Checkpoint:
         """Return the current state."""
         table = self.decisions.table
-        if table is not self._table:
+        dormant = self.decisions.times.dormant
+        if table is not self._table or dormant is not self._dormant:
             self._rejected = [
                 decision for decision in self._rejected if decision.topic not in table
             ]
-            kept = sorted((*table.values(), *self._rejected), key=lambda decision: decision.topic)
+            kept = dict.fromkeys((*table.values(), *self._rejected, *dormant))
             self._table = table
-            self._sorted = tuple(kept)
+            self._dormant = dormant
+            self._sorted = tuple(sorted(kept, key=lambda decision: decision.topic))
         return Checkpoint(
             decisions=self._sorted,
             history=tuple(self.decisions.replaced),

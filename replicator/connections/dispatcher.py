@@ -31,6 +31,8 @@ TIMERS_KEY = "timers-1.json.gz"
 """The entry with the running delays, which only the next leader reads."""
 WEIGHTS_KEY = "weights-1.json.gz"
 """The entry from which the next leader learns whether a weight has changed."""
+_JUMP_NS = 2 * 10**9
+"""A smaller change of the wall clock may be a pause between the readings of the two clocks."""
 _POLL_SECONDS = 0.1
 _RETRY_SECONDS = 1.0
 _RENEW_SECONDS = orders.VALID_SECONDS / 3
@@ -74,6 +76,7 @@ class Dispatcher:
         self._left_out = 0
         self._permitted = self._permitted_written = b""
         self._ledger: Ledger | None = None
+        self._clock_offset_ns = self._read_clock_offset()
         self.token = secrets.token_hex(16).encode()
         """The secret that node agents require for their reports. The first leader's is kept."""
         self.nodes = 0
@@ -123,6 +126,7 @@ class Dispatcher:
 
     async def step(self) -> None:
         """Review the services that changed, and write the orders if needed."""
+        self._follow_clock()
         try:
             if self._ledger is None:
                 entries = await self._store.read()
@@ -147,6 +151,16 @@ class Dispatcher:
             self._written = None
         else:
             self._failing = None
+
+    def _read_clock_offset(self) -> int:
+        return self._clock.wall_ns() - round(self._clock.monotonic() * 1e9)
+
+    def _follow_clock(self) -> None:
+        offset_ns = self._read_clock_offset()
+        step_ns = offset_ns - self._clock_offset_ns
+        self._clock_offset_ns = offset_ns
+        if abs(step_ns) >= _JUMP_NS and self._ledger is not None:
+            self._ledger.shift(step_ns)
 
     def _review(self, ledger: Ledger, key: ServiceKey) -> None:
         retry = partial(self._review, ledger, key)

@@ -75,6 +75,17 @@ class _State:
                 since = wall_ns
             self.since[backend] = since
 
+    def shift(self, step_ns: int) -> None:
+        """Follow a jump of the wall clock."""
+
+        def shifted(order: Order) -> Order:
+            target = order.target._replace(since_ns=order.target.since_ns + step_ns)
+            return order._replace(target=target)
+
+        self.since = {backend: since + step_ns for backend, since in self.since.items()}
+        self.timers = {name: since + step_ns for name, since in self.timers.items()}
+        self.orders = [(due + step_ns, shifted(order)) for due, order in self.orders]
+
     def note_begun_closings(self, wall_ns: int) -> None:
         """Let :attr:`moves` expire with the planned orders that have become due."""
         for due, order in self.orders:
@@ -157,6 +168,16 @@ class Ledger:
         self._unreviewed.discard(key)
         self._suspended.discard(key)
         return size
+
+    def shift(self, step_ns: int) -> None:
+        """Follow a jump of the wall clock, so that each delay and order keeps its length."""
+        for states in self._states.values():
+            for state in states.values():
+                state.shift(step_ns)
+        for outputs in self._moves.values():
+            for moves in outputs.values():
+                moves.shift(step_ns)
+        self._last_due = None
 
     def suspend(self, key: ServiceKey) -> None:
         """Keep all connections of a service that meets a bug, until its next review."""

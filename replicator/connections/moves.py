@@ -29,6 +29,10 @@ class Moves:
         for address in addresses & self.routed.keys():
             self.routed[address] = self.routed[address] or ends_ns
 
+    def shift(self, step_ns: int) -> None:
+        """Follow a jump of the wall clock."""
+        self.routed = {address: end and end + step_ns for address, end in self.routed.items()}
+
     def follow(self, decided: Decided, inputs: Inputs, wall_ns: int) -> None:
         """Apply the current route, and forget the moves whose closing has ended."""
         before = self.routed

@@ -20,6 +20,7 @@ from clusters.defects import Defects, Uncontained, fatal
 from clusters.errors import ClusterError
 from clusters.model import Endpoints, LocalService, ServiceKey
 from clusters.work_queue import WorkQueue
+from replicator.controllers.kept_elements import KeptElements
 from replicator.controllers.unknown_exports import UnknownExports
 from replicator.origins.elements import (
     MOST_UNREADABLE,
@@ -48,12 +49,16 @@ class Statements:
         takes 6 times the exporter's CPU time (``bench.write_path``).
         """
 
-    def state(self, local: LocalService, wall_ns: int) -> int:
-        """Make the origin match ``local``. Return the number of changed elements."""
+    def state(
+        self, local: LocalService, wall_ns: int, kept: Mapping[bytes, bytes] | None = None
+    ) -> int:
+        """Make the origin match ``local``, plus the ``kept`` elements. Count the changed ones."""
         own = self._own
         key = local.key
         before = self._whole.pop(key, None)
-        if local.export is None:
+        if kept:
+            write = partial(own.state, key, {**kept, **elements_of(own.origin, local)})
+        elif local.export is None:
             write = partial(own.state, key, {})
         elif before is None:
             write = partial(own.state, key, elements_of(own.origin, local))
@@ -68,7 +73,8 @@ class Statements:
             write = partial(own.amend, key, gone, stated)
         with fatal("updating the local origin"):
             changed = write(wall_ns)
-        if local.export is not None and key not in own.left_out and key not in own.unfit:
+        is_whole = not kept and key not in own.left_out and key not in own.unfit
+        if local.export is not None and is_whole:
             self._whole[key] = local
         return changed
 
@@ -120,8 +126,9 @@ class Exporter:
         self._defects = defects or Uncontained(clock)
         self._unreadable: set[ServiceKey] = set()
         """The services that a bug keeps out of the first state. Peers keep their last endpoints."""
-        self.kept: set[ServiceKey] = set()
-        """The journal's services that stay published while part of the source is unreadable."""
+        self.kept = KeptElements(own.origin)
+        """What stays published from the journal while part of the source is unreadable."""
+        self._is_partial = False
         self._unknown_exports = unknown_exports
         self._frozen: set[ServiceKey] = set()
         """The journal's services that stay as they are until the ServiceExports are listed."""
@@ -130,6 +137,11 @@ class Exporter:
         self.changes = 0
         """Elements added, changed or removed since startup."""
 
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether part of the source has been unknown since the start, so the journal stands in."""
+        return self._is_partial or bool(self._frozen)
+
     async def run(self) -> None:
         """Reconcile all services after the initial list, then follow changes until cancelled."""
         await self._cluster.wait_synced()
@@ -137,7 +149,7 @@ class Exporter:
             await self._freeze(self._unknown_exports)
         if self._advertiser is not None:
             await self._advertiser.prepared()
-        self.kept = self._unaccounted()
+        self._keep_unread()
         await self._reconcile_all()
         # Peers would take the services that cannot be named for deleted.
         while len(self._unreadable) > MOST_UNREADABLE:
@@ -145,7 +157,7 @@ class Exporter:
         self._state_unreadable()
         self.synced.set()
         self._on_change()
-        if self.kept:
+        if self._is_partial:
             await self._keep_while_partial()
         elif self._frozen and self._unknown_exports is not None:
             async with asyncio.TaskGroup() as group:
@@ -166,31 +178,43 @@ class Exporter:
 
     async def _thaw(self, unknown_exports: UnknownExports) -> None:
         await unknown_exports.resolved()
-        self.queue.add_all(sorted(self._frozen))
-        self._frozen = set()
+        # Publishing may be waiting for this, and must not resume with the journal's elements.
+        for key in sorted(self._frozen):
+            await give_way()
+            self._frozen.remove(key)
+            self.reconcile(key)
+        self._on_change()
 
-    def _unaccounted(self) -> set[ServiceKey]:
-        """Return the journal's services that may be in a part of the source that is unreadable."""
-        missing = set(self._own.stated_services) - self._cluster.services()
-        return missing if missing and self._cluster.health().partial else set()
+    def _keep_unread(self) -> None:
+        """Keep the journal's elements that may be in a part of the source that is unreadable."""
+        health = self._cluster.health()
+        self._is_partial = health.partial or bool(health.partial_services)
+        stated = self._own.stated_services
+        for key in stated if health.partial else stated & health.partial_services:
+            self.kept.add(key, self._own.stated(key))
 
     async def _keep_while_partial(self) -> None:
-        """Follow changes, and reconcile ``kept`` once the whole source has been read."""
-        _log.warning("services_kept", count=len(self.kept), first=str(min(self.kept)))
+        """Follow changes, and reconcile ``kept`` as the rest of the source is read."""
+        if self.kept:
+            _log.warning("services_kept", count=len(self.kept), first=str(min(self.kept)))
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow())
-            while self._cluster.health().partial:
+            while self._is_partial:
                 await self._clock.sleep(_PARTIAL_SECONDS)
-            for key in sorted(self.kept):
-                self.queue.add(key)
-            self.kept = set()
+                health = self._cluster.health()
+                if not health.partial:
+                    for key in sorted(set(self.kept) - health.partial_services):
+                        self.kept.release(key)
+                        self.reconcile(key)
+                    self._is_partial = bool(health.partial_services)
+            self._on_change()
 
     async def _reconcile_all(self) -> None:
         began = self._clock.monotonic()
         self._own.state(None, self._cluster_info, self._clock.wall_ns())
         stated = self._own.stated_services
         self.queue.clear()  # The initial list queued the same services.
-        for key in sorted(self._cluster.services() | (stated - self.kept)):
+        for key in sorted(self._cluster.services() | stated):
             if key not in stated:
                 self._unreadable.add(key)  # Until it is reconciled.
             self.reconcile(key)
@@ -250,7 +274,7 @@ class Exporter:
             self._skipped.pop(key, None)
         if self._advertiser is not None:
             local = self._advertiser.published(local)
-        changed = self._statements.state(local, self._clock.wall_ns())
+        changed = self._statements.state(local, self._clock.wall_ns(), self.kept.beside(local))
         if key in self._own.left_out:
             self.queue.retry(key)
         else:

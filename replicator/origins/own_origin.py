@@ -133,6 +133,11 @@ class OwnOrigin:
         return bool(self._pending) or self._moved or self.head is None
 
     @property
+    def has_published(self) -> bool:
+        """Whether this process has published or re-signed a head, so peers can be served."""
+        return self._published_record is not None
+
+    @property
     def signed_by_former_key(self) -> bool:
         """Whether the head was signed with a key other than the current one."""
         return self.head is not None and self.head.key_id != self.signer.key_id
@@ -142,6 +147,10 @@ class OwnOrigin:
         """The Services that have live elements, including pending changes."""
         stated = self._services.items()
         return {key for key, elements in stated if isinstance(key, ServiceKey) and elements}
+
+    def stated(self, key: Group) -> Mapping[bytes, bytes]:
+        """Return the live elements of ``key``, including pending changes."""
+        return self._services.get(key, {})
 
     def state(self, key: Group, stated: Mapping[bytes, bytes], wall_ns: int) -> int:
         """Replace the live elements of ``key`` with ``stated``; return the number changed.
@@ -262,6 +271,15 @@ class OwnOrigin:
             self._floor_target = floor
             self._floor_stamp = self._clock.next(wall_ns)
             self._moved = True
+
+    def advance_version(self) -> None:
+        """Give the next head a new version, even if no element changes.
+
+        Re-signed heads are not stored. After a restart with an earlier clock, peers would hold one
+        with a later issue time, and would ignore all further heads of that version.
+        """
+        self._floor_stamp = self._clock.next(0)
+        self._moved = True
 
     def open_epoch(self, above: int) -> None:
         """Start an epoch higher than both ``above`` and the current epoch.

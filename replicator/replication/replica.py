@@ -72,6 +72,8 @@ class Replica:
         self.vouching = True
         """Whether the local origin is known to be current. If not, no heartbeat is sent and the
         head is not re-signed, so peers see the cluster go stale."""
+        self.serves_journal = True
+        """Whether a restored head may be re-signed, which makes it available to peers."""
         self.announcements = Announcements(own, self.remotes, self.sessions)
         self._subscriptions = Subscriptions(self.sessions, self.remotes, own, new_remote)
         self.claimed = self._subscriptions.claimed
@@ -326,18 +328,25 @@ class Replica:
 
     def published(self, now: float) -> list[Effect]:
         """Send the last sealed batch. Call this once the batch is durable."""
+        is_first = not self.own.has_published
         opened = self.own.published()
         self._reissue_at = now + REISSUE_SECONDS
         for session in self.sessions.values():
             session.committed(now)
-        return self.announcements.spread(self.own.origin, at_once=opened)
+        return self.announcements.spread(self.own.origin, at_once=opened or is_first)
+
+    @property
+    def _may_reissue(self) -> bool:
+        is_published = self.own.head is not None and not self.own.sealing
+        return is_published and self.vouching and self.serves_journal
 
     def reissue_now(self, wall_ns: int) -> list[Effect]:
         """Re-sign the published head, unless there is none or a batch is being persisted."""
-        if self.own.head is None or self.own.sealing or not self.vouching:
+        if not self._may_reissue:
             return []
+        is_first = not self.own.has_published
         self.own.reissue(wall_ns)
-        return self.announcements.spread(self.own.origin, news=False)
+        return self.announcements.spread(self.own.origin, news=is_first, at_once=is_first)
 
     # ---- sending and time ----------------------------------------------------------------------
 
@@ -354,11 +363,12 @@ class Replica:
     def tick(self, now: float, wall_ns: int) -> list[Effect]:
         """Send heartbeats, re-sign the head, replace stalled sources and close dead links."""
         effects = self.decisions.begin(wall_ns)
+        effects += self.decisions.confirm_ends(now, wall_ns)
         if self.decisions.due(wall_ns):
             effects += self.learn((), now, wall_ns)
         self._tombstones.tick(now, wall_ns)
         due = now >= self._reissue_at or self.own.signed_by_former_key
-        if due and self.vouching and self.own.head is not None and not self.own.sealing:
+        if due and self._may_reissue:
             self._reissue_at = now + REISSUE_SECONDS
             effects += self.reissue_now(wall_ns)
         for number, session in list(self.sessions.items()):

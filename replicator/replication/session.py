@@ -227,9 +227,9 @@ def id_conflict(cluster: str) -> ProtocolError:
     """Build the error that is sent to a cluster whose UID is not the pinned one."""
     detail = f"cluster ID {cluster} is already used by a cluster with a different UID"
     cure = (
-        "if the cluster's source directory was replaced, restore .replicator-uid in it; if "
-        f"the cluster was rebuilt, run `replicator forget {cluster}`, then `replicator "
-        f"admit {cluster}`, against another cluster's agent; if two clusters share the "
+        "if the cluster's source directory was replaced, restore .replicator-uid in it and "
+        f"restart its agent; if the cluster was rebuilt, run `replicator forget {cluster}`, then "
+        f"`replicator admit {cluster}`, against another cluster's agent; if two clusters share the "
         "ID, rename one"
     )
     return ProtocolError(detail, cure=cure, code="cluster_id_conflict")

@@ -85,6 +85,11 @@ class Writers:
         self._conflicts: tuple[float, ...] = ()
         """Monotonic times of the latest local-origin heads seen from another writer."""
 
+    @property
+    def was_overtaken(self) -> bool:
+        """Whether a peer has proved that it holds a local state that this agent lacked."""
+        return bool(self._conflicts)
+
     def advertised(self, session: Session, advert: m.Advert) -> list[Effect]:
         """Request the signed head if ``advert`` conflicts with the local state."""
         is_local = advert.origin == self._own.origin

@@ -1,10 +1,14 @@
 """Agents that restart from their state directory, or cannot write to it."""
 
 import asyncio
+import errno
 import gzip
+import os
 
 import pytest
 
+from replicator.agent.storage.journal import OWN_FILE
+from replicator.errors import JournalError
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import healthy_clusterset
@@ -170,3 +174,42 @@ async def test_not_ready_avoids_no_cluster_if_disks_fill_together(tmp_path, caps
             break_disk(agents, name)
         await asyncio.sleep(50)
         assert in_use(agents) == set(used.split())
+
+
+async def test_a_checkpoint_survives_a_shortage_of_descriptors(agents, monkeypatch):
+    def exhausted(*_):
+        raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+
+    await agents.start_all()
+    await agents.decide("mesa", "weight", "tundra", 50)
+    await agents.stop("mesa")
+    with monkeypatch.context() as patch:
+        patch.setattr("replicator.checkpoint.file_store.read_bounded", exhausted)
+        await agents.start("mesa")
+        await asyncio.sleep(5)
+        [problem] = agents["mesa"].failover.problems()
+        assert (problem.code, "limit of open files" in problem.cure) == ("checkpoint_failing", True)
+    await asyncio.sleep(5)
+    assert agents["mesa"].failover.problems() == []
+    assert not list(agents.folder.glob("mesa/state/*.discarded"))
+
+
+@pytest.mark.parametrize(
+    ("text", "damaged"), [(b"CREATE TABLE facts", b"CREATE \xd4ABLE facts"), (b"crc", b"csc")]
+)
+async def test_a_flipped_bit_in_the_schema_is_cured_by_moving_the_directory_aside(
+    agents, text, damaged
+):
+    agents.export("fjord", "10.1.0.1")
+    await agents.start_all()
+    await agents.stop("fjord")
+    state = agents.folder / "fjord/state"
+    content = (state / OWN_FILE).read_bytes()
+    assert text in content
+    (state / OWN_FILE).write_bytes(content.replace(text, damaged))
+    with pytest.raises(JournalError, match="move the whole state directory aside"):
+        await agents.start("fjord")
+    state.rename(agents.folder / "aside")
+    agents.export("fjord", "10.1.0.2")
+    await agents.start("fjord")
+    await agents.wait_replicated("fjord", "10.1.0.2")

@@ -40,7 +40,7 @@ _CURE_CORRUPT = (
     "its state from the cluster and its peers"
 )
 _CURE_READ_ONLY = "make the state directory and its files writable for the agent's user"
-_CURE_FULL = "free space on the state directory's volume; the agent retries automatically"
+_CURE_FULL = "free space on the state directory's volume, and start the agent if it has exited"
 
 
 def check_of(*parts: bytes | int) -> int:
@@ -75,7 +75,7 @@ def explain(error: sqlite3.Error, path: Path) -> JournalError:
             return JournalError(message, cure="check the state directory's volume")
         case _:
             message = f"{path} cannot be used: {error}"
-            return JournalError(message, cure="report this bug and attach the agent's log")
+            return JournalError(message, cure=f"{_CURE_CORRUPT}; report a bug if this recurs")
 
 
 def explain_os(error: OSError, path: Path) -> JournalError:
@@ -187,6 +187,8 @@ class Database:
             raise explain(error, self.path) from error
         except OSError as error:
             raise explain_os(error, self.path) from error
+        except UnicodeDecodeError as error:  # SQLite's own message quotes the damaged bytes.
+            raise corrupt(self.path, "it holds text that is not UTF-8") from error
 
     def _closed(self) -> JournalError:
         return JournalError(f"{self.path} is closed", cure="open the journal again")

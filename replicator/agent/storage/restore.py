@@ -12,17 +12,21 @@ import structlog
 from clusters.base import Cluster
 from clusters.clock import Clock
 from clusters.errors import ClusterUnavailableError
+from clusters.folder.cluster import DirectoryCluster
+from clusters.folder.vacancies import FormerRun
 from crdt import Origin, OriginSet, StampClock, pack
 from replicator import __version__
 from replicator.agent.storage.journal import Journal, OwnState, RemoteState
 from replicator.config import Config
 from replicator.errors import JournalError, ProtocolError
 from replicator.origins import compat
+from replicator.origins.elements import place_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.protocol.codec import decode_record
 from replicator.protocol.compat import LegacyHead, decode_stored_head
 from replicator.protocol.signatures import Signer
+from replicator.replication.decision_times import ENDED
 from replicator.replication.decisions import REPLACED, Written
 from replicator.replication.replica import Replica
 from replicator.replication.session import Self
@@ -59,6 +63,8 @@ async def restore(
     try:
         own, stored, empty = await _restore(journal, config.cluster, credentials.signer(), term)
         own.quota = config.limits.quota
+        if isinstance(source, DirectoryCluster):
+            source.continue_from(await _former_run(journal, own))
         me = Self(
             clusterset=config.clusterset,
             cluster=config.cluster,
@@ -73,6 +79,17 @@ async def restore(
         await journal.close()
         raise
     return Restored(journal, replica, empty)
+
+
+async def _former_run(journal: Journal, own: OwnOrigin) -> FormerRun:
+    uid = (await journal.recall("uid") or b"").decode()
+    if own.head is None:
+        return FormerRun(uid)
+    addresses = {
+        key: {address for _, _, address in map(place_of, own.stated(key)) if address}
+        for key in own.stated_services
+    }
+    return FormerRun(uid, own.head.issued_at, addresses)
 
 
 async def uid_of(source: Cluster, journal: Journal) -> str:
@@ -116,6 +133,7 @@ async def _replica(  # noqa: PLR0913 - injected dependencies
         if bound:
             replica.uids[cluster] = bound.decode()
     replica.decisions.recall(await journal.recall(REPLACED) or pack([]))
+    replica.decisions.times.recall(await journal.recall(ENDED) or pack([]))
     replica.decisions.adopt(
         compat.load(await journal.recall(compat.UNSIGNED) or pack([])), clock.wall_ns()
     )
@@ -137,6 +155,8 @@ async def _restore(
     if isinstance(own.head, LegacyHead):
         await _upgrade(journal, own, remotes)
     if term is None:
+        if own.head is not None:
+            own.advance_version()
         return own, remotes, state is None
     if state is not None and state.epoch + 1 == term:
         own.continue_in(term)

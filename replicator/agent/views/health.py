@@ -16,6 +16,7 @@ from replicator.agent.leader.election import Leadership
 from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
+from replicator.agent.startup_gates import StartupGates
 from replicator.agent.storage.recorder import Recorder
 from replicator.agent.views.ignored_inputs import IgnoredInputs
 from replicator.diagnosis.compat import is_new_warning
@@ -83,6 +84,7 @@ class Health:
     local: LocalCluster
     replica: Replica
     publisher: Publisher
+    gates: StartupGates
     recorder: Recorder
     links: Links
     leadership: Leadership | None
@@ -116,7 +118,7 @@ class Health:
 
     def problems(self) -> list[Problem]:
         """Return the problems that need an operator's attention, each with a hint."""
-        problems = self._journal_problems()
+        problems = self._journal_problems() + self.gates.problems()
         if self.leadership is not None:
             problems += self.leadership.problems()
         problems += outdated_view(self.local.source.health())

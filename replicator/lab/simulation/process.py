@@ -29,6 +29,7 @@ from replicator.origins.decisions import is_decision
 from replicator.origins.elements import ClusterInfo, cluster_element, elements_of, service_of
 from replicator.origins.own_origin import OwnBatch
 from replicator.protocol.signatures import Signer, Verifier
+from replicator.replication.decision_times import ENDED
 from replicator.replication.decisions import REPLACED
 from replicator.replication.effects import Changed, Drop, Notice, Remember, Spoken, Store
 from replicator.replication.loop import Loop
@@ -129,6 +130,8 @@ class Process:
         for key, value in disk.facts.items():
             if key == REPLACED:
                 replica.decisions.recall(value)
+            elif key == ENDED:
+                replica.decisions.times.recall(value)
             elif value:
                 replica.uids[key.partition("/")[2]] = value.decode()
         replica.expect_members(self.peers, site.monotonic(now))

@@ -87,6 +87,8 @@ class World(Stage):
     def begin(self, name: str, disk: Disk, skew_ns: int = 0) -> Process:
         """Create a process and start dialing its peers."""
         process = super().begin(name, disk, skew_ns)
+        if process.replica.own.head is not None:
+            process.replica.own.advance_version()
         for peer in sorted(process.overlay.chosen):
             self._dial_later(process, peer, 0.001)
         self.at(_REVIEW_SECONDS, lambda: self._review_links(process))

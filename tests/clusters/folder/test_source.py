@@ -471,6 +471,8 @@ async def test_a_replaced_symlink_is_reloaded(source: WatchedDirectory, tmp_path
     (tmp_path / "two").unlink()
     (source.root / "cart.yaml").unlink()
     (source.root / "cart.yaml").symlink_to(tmp_path / "nothing")
+    await source.until(lambda: "is a link to a missing file" in source.error)
+    (source.root / "cart.yaml").unlink()
     await source.has()
     assert source.error == ""
 

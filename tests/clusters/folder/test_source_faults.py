@@ -9,6 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from tests.clusters.folder.watched_directory import text_of, unprivileged, watch_directory
+from tests.support.clock import FakeClock
 
 ONE, TWO = "10.20.1.1", "10.20.1.2"
 
@@ -86,3 +87,15 @@ def as_owner(beside: Path, path: Path, mode: int) -> None:
     path.chmod(mode)
     if former != os.geteuid():
         os.seteuid(former)
+
+
+async def test_a_source_stays_partial_until_the_files_that_returned_are_loaded(root: Path) -> None:
+    clock = FakeClock()
+    (root / "cart.yaml").symlink_to(root.parent / "cart")
+    async with watch_directory(root, clock) as source:
+        assert source.folder.partial
+        (root.parent / "cart").write_text(text_of(ONE))
+        await source.until(lambda: not source.error or clock.advance(0.05))
+        assert (source.addresses(), source.folder.partial) == ([], True)
+        await source.until(lambda: not source.folder.partial or clock.advance(0.05))
+        assert source.addresses() == [ONE]

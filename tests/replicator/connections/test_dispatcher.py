@@ -176,3 +176,29 @@ async def test_only_a_service_with_over_2000_backends_rests_between_reviews(pods
     east.set_unreachable("west")
     assert len(await east.closed()) == (0 if waits else pods - 1)
     assert len(await east.closed(0.2)) == pods - 1
+
+
+@pytest.mark.parametrize("hours", [2, -2])
+@pytest.mark.parametrize("jumps", ["before the drain", "during the delay"])
+async def test_a_closing_delay_keeps_its_length_when_the_clock_jumps_and_returns(hours, jumps):
+    east = Region(close_connections_after="60s")
+
+    def jump(direction):
+        east.clock.set_wall_ns(east.clock.wall_ns() + direction * hours * 3600 * 10**9)
+
+    if jumps == "before the drain":
+        jump(1)
+    east.decide(DRAIN)
+    assert await east.closed() == set()
+    if jumps == "during the delay":
+        jump(1)
+    assert await east.closed(20) == set()
+    jump(-1)
+    assert await east.closed(35) == set()
+    assert await east.closed(10) == WEST
+    jump(1)
+    assert await east.closed(1) == WEST
+    assert east.document.issued_ns == east.clock.wall_ns()
+    assert await east.closed(300) == set()
+    jump(-1)
+    assert await east.closed(1) == set()

@@ -1,0 +1,98 @@
+"""Keeps a starting agent from sending peers an older state than they have.
+
+A journal can be outdated or lost. That does no harm once the whole source has been read, because
+the source then replaces it. These gates cover the time before that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from clusters.base import Cluster
+from clusters.clock import Clock
+from clusters.problem import Problem
+from replicator.controllers.exporter import Exporter
+from replicator.replication.replica import Replica
+from replicator.replication.startup import answered_by
+
+FIRST_READ_SECONDS = 3.0
+"""The longest that the journal is held back for the first read of the source."""
+_OTHER_PEERS_SECONDS = 3.0
+"""How long after the start one peer's answer counts for all."""
+_ANY_PEER_SECONDS = 10.0
+"""How long after the start a journal is trusted without any answer."""
+
+
+class StartupGates:
+    """Decides when the journal is served, and whether a partly read source is published."""
+
+    def __init__(
+        self,
+        replica: Replica,
+        source: Cluster,
+        exporter: Exporter,
+        clock: Clock,
+        peers: Collection[str],
+    ) -> None:
+        """``peers`` are the clusters that the agent dials."""
+        self._replica = replica
+        self._source = source
+        self._exporter = exporter
+        self._clock = clock
+        self._peers = frozenset(peers)
+        self._started_at = clock.monotonic()
+        self._first_head = replica.own.head
+        self._serves_journal = False
+
+    @property
+    def _age(self) -> float:
+        return self._clock.monotonic() - self._started_at
+
+    def serves_journal(self) -> bool:
+        """Whether the first read of the source has been published, has failed, or takes long."""
+        self._serves_journal = (
+            self._serves_journal
+            or self._replica.own.has_published
+            or self._age >= FIRST_READ_SECONDS
+            or any(
+                resource.error and not resource.synced
+                for resource in self._source.health().resources
+            )
+        )
+        return self._serves_journal
+
+    def may_publish(self) -> bool:
+        """Whether a new head would take nothing from peers that the source may still have."""
+        if not self._exporter.is_incomplete:
+            return True
+        if self._replica.writers.was_overtaken:
+            return False
+        own = self._replica.own
+        has_sealed = own.head is not None and (
+            self._first_head is None or own.head.version != self._first_head.version
+        )
+        return has_sealed or (self._has_asked_peers() and not self._is_behind_a_peer())
+
+    def _is_behind_a_peer(self) -> bool:
+        """Whether a peer advertises a later state. A new term's epoch hides that from Writers."""
+        own = self._replica.own
+        adverts = (session.adverts.get(own.origin) for session in self._replica.sessions.values())
+        return any(advert and advert.version > own.elements.version for advert in adverts)
+
+    def _has_asked_peers(self) -> bool:
+        if answered := answered_by(self._replica.sessions.values()):
+            return self._peers <= answered or self._age >= _OTHER_PEERS_SECONDS
+        if self._first_head is None:
+            return self._source.health().is_new
+        return not self._peers or self._age >= _ANY_PEER_SECONDS
+
+    def problems(self) -> list[Problem]:
+        """Report that nothing is published, unless the agent has only just started."""
+        if self._age < _ANY_PEER_SECONDS or self.may_publish():
+            return []
+        message = (
+            "the agent publishes no changes, because it cannot read part of its source and its "
+            "journal may lack that part; peers keep the endpoints that they have"
+        )
+        cure = "correct the source's other errors, which `replicator doctor` lists"
+        return [Problem("source_error", message, cure)]

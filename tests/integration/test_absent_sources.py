@@ -1,0 +1,303 @@
+"""A source that is absent or unreadable withdraws nothing, and a deletion still does."""
+
+import asyncio
+import os
+import shutil
+
+import pytest
+import yaml
+
+from testbed.virtual.agent_harness import AgentHarness, manifest
+from tests.integration.modes.history import service_of
+
+ONE, TWO, THREE = "10.1.0.1", "10.1.0.2", "10.1.0.3"
+LONG_AGO = (1e9, 1e9)
+WHEN = pytest.mark.parametrize("when", ["running", "stopped", "stopped without journal"])
+
+
+@pytest.fixture
+async def agents(folder, capsys):
+    async with AgentHarness(folder, ("fjord", "mesa"), capsys) as harness:
+        yield harness
+        await harness.stop()
+
+
+@pytest.fixture
+def source(agents):
+    return agents.folder / "fjord/source"
+
+
+def at_peer(agents):
+    """Return fjord's addresses in mesa's files."""
+    return sorted(agents.written("mesa").get("fjord", []))
+
+
+async def stays(agents, *addresses, seconds=45):
+    """Assert that the peer has these addresses throughout, beyond its guard against removals."""
+    for _ in range(seconds * 10):
+        assert at_peer(agents) == list(addresses)
+        await asyncio.sleep(0.1)
+
+
+async def becomes(agents, *addresses):
+    await agents.until(lambda: at_peer(agents) == list(addresses))
+
+
+async def doctor(agents):
+    result = await agents.command("doctor", "-o", "wide")
+    return result.status, " ".join(result.out.split())
+
+
+async def happen(agents, when, accident):
+    if when != "running":
+        await agents.stop("fjord")
+    if when == "stopped without journal":
+        shutil.rmtree(agents.folder / "fjord/state")
+    accident()
+    await agents.start_stopped()
+
+
+def keep_uid_in_target(agents):
+    """Store the UID where the agent of a read-only source does."""
+    target = agents.folder / "fjord/target"
+    target.mkdir()
+    (target / ".replicator-uid").write_text("00000000-0000-4000-8000-000000000001")
+
+
+def unmount(directory):
+    directory.rename(directory.with_name(".volume"))
+    directory.mkdir()
+    os.utime(directory, LONG_AGO)
+
+
+def remount(directory):
+    directory.with_name(".volume").replace(directory)
+
+
+def two_slices(source):
+    (source / "cart.yaml").write_text(yaml.safe_dump(service_of("cart", {})))
+    (source / "one.yaml").write_text(manifest(ONE, name="one"))
+    (source / "two.yaml").write_text(manifest(TWO, name="two"))
+
+
+def dangle(path):
+    path.with_name(".link").symlink_to("..data/missing.yaml")
+    path.with_name(".link").replace(path)
+
+
+DAMAGES = {
+    "invalid": lambda path: path.write_text("kind: ["),
+    "truncated": lambda path: path.write_text(""),
+    "dangling": dangle,
+    "mistyped": lambda path: path.write_text(path.read_text().replace(TWO, "10.1.0.2222")),
+}
+
+
+@pytest.mark.parametrize(
+    ("is_read_only", "when"),
+    [
+        (True, "running"),
+        (True, "stopped"),
+        (True, "stopped without journal"),
+        (False, "running"),
+        (False, "stopped"),
+    ],
+)
+@pytest.mark.parametrize("ending", ["remounted", "accepted"])
+async def test_an_unmounted_source_stays_published_until_it_returns_or_is_accepted(
+    agents, source, is_read_only, when, ending
+):
+    if is_read_only:
+        keep_uid_in_target(agents)
+    agents.export("fjord", ONE)
+    await agents.settle()
+    await happen(agents, when, lambda: unmount(source))
+    await stays(agents, ONE)
+    status, text = await doctor(agents)
+    assert status == 1
+    assert "empty.yaml that holds only a comment" in text
+    agents.export("mesa", "10.2.0.1")
+    await agents.wait_written("fjord", "mesa", "10.2.0.1")
+    if ending == "remounted":
+        remount(source)
+        await stays(agents, ONE, seconds=10)
+        agents.export("fjord", TWO)
+        await becomes(agents, TWO)
+    else:
+        (source / "empty.yaml").write_text("# Empty on purpose.\n")
+        await becomes(agents)
+    await asyncio.sleep(10)
+    assert (await doctor(agents))[0] == 0
+
+
+async def test_a_mount_point_with_another_uid_is_not_an_emptied_source(agents, source):
+    agents.export("fjord", ONE)
+    await agents.settle()
+    unmount(source)
+    (source / ".replicator-uid").write_text("00000000-0000-4000-8000-000000000002")
+    await stays(agents, ONE)
+
+
+@WHEN
+@pytest.mark.parametrize("damage", DAMAGES)
+async def test_a_damaged_slice_stays_published_until_its_file_is_deleted(
+    agents, source, when, damage
+):
+    two_slices(source)
+    await agents.settle()
+    await happen(agents, when, lambda: DAMAGES[damage](source / "two.yaml"))
+    await stays(agents, ONE, TWO)
+    status, text = await doctor(agents)
+    assert (status, "two.yaml" in text) == (1, True)
+    assert ("publishes no changes" in text) == (when == "stopped without journal")
+    (source / "two.yaml").unlink()
+    await becomes(agents, ONE)
+    await asyncio.sleep(5)
+    assert (await doctor(agents))[0] == 0
+
+
+async def test_valid_files_stay_in_effect_beside_one_that_was_invalid_at_the_start(agents, source):
+    two_slices(source)
+    await agents.settle()
+    await happen(agents, "stopped", lambda: DAMAGES["invalid"](source / "two.yaml"))
+    await asyncio.sleep(5)
+    agents.export("fjord", THREE, name="one")
+    await becomes(agents, TWO, THREE)
+    (source / "one.yaml").unlink()
+    (source / "cart.yaml").unlink()
+    await becomes(agents, TWO)
+    await happen(agents, "stopped", lambda: None)
+    await stays(agents, TWO)
+
+
+async def test_an_export_can_be_ended_while_its_slice_is_invalid(agents, source):
+    agents.overrides["fjord"] = {"source": {"export": "annotated"}}
+    two_slices(source)
+    (source / "cart.yaml").write_text(yaml.safe_dump(service_of("cart", {"global": "true"})))
+    await agents.settle()
+    await happen(agents, "stopped", lambda: DAMAGES["invalid"](source / "two.yaml"))
+    await stays(agents, ONE, TWO)
+    (source / "cart.yaml").write_text(yaml.safe_dump(service_of("cart", {})))
+    await becomes(agents)
+
+
+async def test_an_outdated_journal_does_not_stand_in_for_an_invalid_file(agents, source):
+    state = agents.folder / "fjord/state"
+    two_slices(source)
+    await agents.settle()
+    await happen(agents, "stopped", lambda: shutil.copytree(state, agents.folder / "backup"))
+    agents.export("fjord", THREE, name="two")
+    await becomes(agents, ONE, THREE)
+    await agents.stop("fjord")
+    shutil.rmtree(state)
+    (agents.folder / "backup").rename(state)
+    DAMAGES["invalid"](source / "two.yaml")
+    agents.export("fjord", "10.1.0.9", name="three")
+    await agents.start("fjord")
+    await stays(agents, ONE, THREE)
+
+
+@pytest.mark.parametrize("when", ["running", "stopped"])
+async def test_an_unmounted_subdirectory_stays_published_until_it_is_removed(agents, source, when):
+    agents.export("fjord", ONE)
+    (source / "team").mkdir()
+    (source / "team/pay.yaml").write_text(manifest(TWO, name="pay", service="pay"))
+    await agents.settle()
+
+    def accident():
+        unmount(source / "team")
+        os.utime(source, LONG_AGO)  # A real unmount modifies no directory.
+
+    await happen(agents, when, accident)
+    await stays(agents, ONE, TWO)
+    assert "remove it if it is empty on purpose" in (await doctor(agents))[1]
+    (source / "team").rmdir()
+    await becomes(agents, ONE)
+
+
+async def test_a_subdirectory_that_is_replaced_by_a_link_stays_published(agents, source):
+    (source / "team").mkdir()
+    (source / "team/cart.yaml").write_text(manifest(ONE))
+    await agents.settle()
+    (source / "team").rename(agents.folder / "team")
+    (source / "team").symlink_to(agents.folder / "team")
+    await stays(agents, ONE)
+    (source / "team").unlink()
+    await becomes(agents)
+
+
+@pytest.mark.parametrize(
+    ("is_read_only", "when"), [(True, "running"), (False, "running"), (False, "stopped")]
+)
+@pytest.mark.parametrize("deleted", ["cart.yaml", "team/cart.yaml", "team"])
+async def test_deleting_the_last_file_empties_the_cluster(
+    agents, source, is_read_only, when, deleted
+):
+    if is_read_only:
+        keep_uid_in_target(agents)
+    path = source / ("team/cart.yaml" if deleted == "team" else deleted)
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(manifest(ONE))
+    await agents.settle()
+    assert at_peer(agents) == [ONE]
+
+    def delete():
+        path.unlink()
+        if deleted == "team":
+            path.parent.rmdir()
+        now_ns = agents.clocks["fjord"].wall_ns()  # The file system's clock is not virtual.
+        os.utime(path.parent if path.parent.exists() else source, ns=(now_ns, now_ns))
+
+    await happen(agents, when, delete)
+    await becomes(agents)
+    await happen(agents, "stopped", lambda: None)
+    await agents.settle()
+    assert (await doctor(agents))[0] == 0
+
+
+async def test_a_config_map_volume_can_lose_its_last_key(agents, source):
+    keep_uid_in_target(agents)
+    for version in ("..1", "..2"):
+        (source / version).mkdir()
+    (source / "..1/cart.yaml").write_text(manifest(ONE))
+    (source / "..data").symlink_to("..1")
+    (source / "cart.yaml").symlink_to("..data/cart.yaml")
+    await agents.settle()
+    (source / "..data").unlink()
+    await stays(agents, ONE, seconds=10)
+    (source / "..data").symlink_to("..2")
+    (source / "cart.yaml").unlink()
+    await becomes(agents)
+    assert (await doctor(agents))[0] == 0
+
+
+@pytest.mark.parametrize("is_alone", [False, True])
+async def test_a_first_start_publishes_at_once_beside_an_invalid_file(agents, source, is_alone):
+    agents.export("fjord", ONE)
+    (source / "kustomization.yaml").write_text("resources: []\n")
+    if is_alone:
+        agents.overrides["fjord"] = {"peers": []}
+    else:
+        await agents.start("mesa")
+    await agents.start("fjord")
+    await agents.until(lambda: agents["fjord"].views.health.ready()[0], 2)
+
+
+async def test_a_first_start_on_an_empty_directory_reports_nothing(agents):
+    await agents.settle()
+    assert (await doctor(agents))[0] == 0
+
+
+async def test_restoring_the_uid_file_and_restarting_ends_the_refusal(agents, source):
+    await agents.settle()
+    path = source / ".replicator-uid"
+    uid = path.read_text()
+    agents.export("fjord", ONE)
+    await becomes(agents, ONE)
+    await happen(agents, "stopped", path.unlink)
+    agents.export("fjord", TWO)
+    await stays(agents, ONE, seconds=10)
+    assert "restore .replicator-uid in it and restart its agent" in (await doctor(agents))[1]
+    path.write_text(uid)
+    await happen(agents, "stopped", lambda: None)
+    await agents.until(lambda: at_peer(agents) == [TWO], 120)
