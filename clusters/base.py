@@ -62,6 +62,8 @@ class ClusterHealth:
     """Part of the source has never been readable, so a missing service may still exist."""
     overdue: frozenset[str] = frozenset()
     """The custom resources that have never been listed, and for which the start did not wait."""
+    damaged: bool = False
+    """The :attr:`partial` content is more than stray files, so any service may lack addresses."""
     partial_services: frozenset[ServiceKey] = frozenset()
     """The services of which only some addresses have ever been readable."""
     is_new: bool = False

@@ -61,6 +61,7 @@ class DirectoryCluster:
         ``shared`` with another agent, only :meth:`apply` modifies it.
         """
         self._shared = shared
+        self._namespaces = namespaces
         self._is_new = False
         kept = None if shared and source is not None else target
         self._directories = [directory for directory in (source, kept) if directory is not None]
@@ -120,8 +121,10 @@ class DirectoryCluster:
     def continue_from(self, former: FormerRun) -> None:
         """Expect the source to be as the journal describes it. Call this before :meth:`uid`."""
         if self._source is not None:
-            self._source.former = former
-            if former.addresses:
+            admitted = filter(self._namespaces.admits_service, former.addresses)
+            addresses = {key: former.addresses[key] for key in admitted}
+            self._source.former = replace(former, addresses=addresses)
+            if addresses:
                 self._source.vacancies.await_root()
 
     async def uid(self) -> str:
@@ -202,6 +205,7 @@ class DirectoryCluster:
             tuple(resources),
             {Series(Count.FILE_ERRORS): source.file_errors},
             partial=source.partial,
+            damaged=source.damaged,
             partial_services=source.partial_services,
             is_new=self._is_new,
         )

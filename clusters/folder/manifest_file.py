@@ -25,6 +25,7 @@ from clusters.reading.catalog import is_foreign
 ENDINGS = (".yaml", ".yml", ".json")
 SIZE_LIMIT = 16 << 20
 """The maximum size of a manifest file in bytes."""
+_OBJECT_KEYS = frozenset({"apiVersion", "kind", "metadata"})
 _ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR})
 
 
@@ -70,6 +71,8 @@ class ManifestFile:
     """The error and a suggested fix, if the outcome is BROKEN or UNREADABLE."""
     digest: bytes = b""
     """The hash of the content; empty only if the file was not read."""
+    is_stray: bool = False
+    """The file is BROKEN because it holds other data than manifests, such as Helm values."""
 
 
 def counts(path: Path) -> bool:
@@ -163,7 +166,7 @@ def _read(path: Path, descriptor: int, known: bytes, *, strict: bool) -> Manifes
     try:
         objects, invalid = _objects(path, data, strict=strict)
     except ManifestError as error:
-        return read(ReadOutcome.BROKEN, error=str(error))
+        return read(ReadOutcome.BROKEN, error=str(error), is_stray=_is_stray(path, data))
     return read(ReadOutcome.BROKEN if invalid else ReadOutcome.GOOD, objects=objects, error=invalid)
 
 
@@ -185,6 +188,15 @@ def _objects(
         message = f"{path}: unexpected {type(error).__name__} while parsing"
         raise ManifestError(message, cure="report this as a bug and attach the file") from error
     return objects, invalid
+
+
+def _is_stray(path: Path, data: bytes) -> bool:
+    """Whether a file is well-formed, and nothing in it resembles an object of a supported kind."""
+    try:
+        manifests = [located.manifest for located in parse_manifests(data, str(path))]
+    except Exception:  # noqa: BLE001 - the caller reports the error
+        return False
+    return all(is_foreign(manifest) or _OBJECT_KEYS.isdisjoint(manifest) for manifest in manifests)
 
 
 def _reference(located: Located) -> Reference:

@@ -47,6 +47,9 @@ _log = structlog.get_logger()
 QUIET_SECONDS = 0.1
 """The time a file must stay unchanged before it is loaded."""
 
+_VOLUME_LINK = "..data"
+"""The kubelet's link to the content of a ConfigMap volume, even of an empty one."""
+
 _MAX_PROBLEMS = 20
 """The maximum number of problems in one health report."""
 
@@ -60,6 +63,7 @@ class _File:
     """The current error. If the file is invalid, ``objects`` is its last valid content."""
     digest: bytes = b""
     was_valid: bool = False
+    is_stray: bool = False
     services: set[ServiceKey] = field(default_factory=set)
     """The services that the file has changed while it has never been valid."""
     seen: Signature | None = None
@@ -116,8 +120,8 @@ class Folder:
         self._duplicates: set[Reference] = set()
         self._unreadable: dict[Path, str] = {}
         self._missing: str | None = None
-        self._was_partial = False
-        """Keeps :attr:`partial` set until the files that have become readable are loaded."""
+        self._was_damaged = False
+        """Keeps :attr:`damaged` set until the files that have become readable are loaded."""
         self._uid_lost = False
         """True if the UID file was missing at the last full scan."""
         self._logged: set[str] = set()
@@ -145,13 +149,17 @@ class Folder:
     @property
     def partial(self) -> bool:
         """Whether some content is unknown, because it has been invalid or unreadable throughout."""
-        return self._was_partial or self._has_unknown_content()
+        return self.damaged or any(self._unknown_files())
 
-    def _has_unknown_content(self) -> bool:
+    @property
+    def damaged(self) -> bool:
+        """Whether the unknown content is more than stray files."""
+        has_damaged_file = any(not file.is_stray for file in self._unknown_files())
+        return self._was_damaged or bool(self._unreadable) or has_damaged_file
+
+    def _unknown_files(self) -> Iterator[_File]:
         failed = (file for file in self._files.values() if file.error is not None)
-        return bool(self._unreadable) or any(
-            not (file.was_valid or file.objects) for file in failed
-        )
+        return (file for file in failed if not (file.was_valid or file.objects))
 
     @property
     def partial_services(self) -> frozenset[ServiceKey]:
@@ -242,15 +250,17 @@ class Folder:
                 if not os.path.islink(path)  # noqa: PTH114 - never raises
             }
         elif self._missing is None:
-            has_uid = not walk.found and self._has_own_uid()
-            lost_uid = self.uid is not None and not has_uid
+            is_mounted = not walk.found and self._is_mounted()
+            lost_uid = self.uid is not None and not is_mounted
             walk.unreadable |= self.vacancies.review(
-                walk, self._files, has_uid=has_uid, lost_uid=lost_uid
+                walk, self._files, is_mounted=is_mounted, lost_uid=lost_uid
             )
         return walk
 
-    def _has_own_uid(self) -> bool:
-        """Whether the UID file shows that this is the source, and not just its mount point."""
+    def _is_mounted(self) -> bool:
+        """Whether a hidden entry shows that this is the source, and not just its mount point."""
+        if os.path.isdir(self.root / _VOLUME_LINK):  # noqa: PTH112 - never raises
+            return True
         try:
             return read_uid([self.root]) == (self.uid or self.former.uid)
         except ClusterUnavailableError:
@@ -271,7 +281,7 @@ class Folder:
         Returns False if some changes are still pending.
         """
         async with self._lock:
-            self._was_partial = self.partial
+            self._was_damaged = self.damaged
             walk = await self._find(placed, full=full)
             now = self._clock.monotonic()
             settled = True
@@ -297,7 +307,7 @@ class Folder:
             for path in gone:  # Delete last, so that a rename never removes objects.
                 self._replace_objects(path, self._files.pop(path), {})
             has_unread = any(file.unread for file in self._files.values())
-            self._was_partial &= has_unread
+            self._was_damaged &= has_unread
             self._log_new_problems()
             if settled and self._missing is None:
                 # A scan of renamed files alone says nothing about the files that it skipped.
@@ -337,6 +347,7 @@ class Folder:
             return
         file.digest = read.digest
         file.error = read.error
+        file.is_stray = read.is_stray
         if read.outcome is ReadOutcome.GOOD:
             objects, file.error = self._objects(path, read)
             self._replace_objects(path, file, objects)

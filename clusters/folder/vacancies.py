@@ -43,7 +43,7 @@ class Vacancies:
         """The latest modification in the last scan."""
 
     def await_root(self) -> None:
-        """Take the root for vacant until it has a manifest or the UID file."""
+        """Take the root for vacant until it has a manifest or is known to be mounted."""
         self._awaited.add(self._root)
 
     def explain_losses(self, former: FormerRun, catalog: ServiceCatalog) -> dict[Path, str]:
@@ -58,15 +58,15 @@ class Vacancies:
         return {directory: self._error(directory) for directory in self._suspects}
 
     def review(
-        self, walk: Walk, known_files: Iterable[Path], *, has_uid: bool, lost_uid: bool
+        self, walk: Walk, known_files: Iterable[Path], *, is_mounted: bool, lost_uid: bool
     ) -> dict[Path, str]:
         """Return an error for each vacant directory of a full scan.
 
-        ``has_uid`` says that the root holds this cluster's UID file, and ``lost_uid`` that it
-        should but does not.
+        ``is_mounted`` says that the root is known to be the source, and ``lost_uid`` that it
+        lacks the UID file that would show this.
         """
         occupied = _directories_of((*walk.found, *walk.unreadable)) | walk.unreadable.keys()
-        if has_uid:
+        if is_mounted:
             occupied.add(self._root)
         self._awaited = (self._awaited & walk.inodes.keys()) - occupied
         emptied = _directories_of(known_files) - occupied

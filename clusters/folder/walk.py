@@ -45,7 +45,8 @@ class Walk:
     empty: list[Path] = field(default_factory=list)
     """The directories without a visible entry."""
     modified_ns: int = 0
-    """The latest modification of a directory or manifest file."""
+    """The latest modification of a directory or manifest file. A copy can keep a file's mtime, so
+    its ctime counts."""
 
     def covers(self, path: Path) -> bool:
         """Return whether the scan covered ``path``, so that not finding it proves its absence."""
@@ -143,4 +144,4 @@ def _stat(path: Path, walk: Walk) -> None:
     else:
         if signature is not None:
             walk.found[path] = signature
-            walk.modified_ns = max(walk.modified_ns, signature.modified_ns)
+            walk.modified_ns = max(walk.modified_ns, signature.changed_ns)

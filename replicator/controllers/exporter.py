@@ -14,7 +14,7 @@ from typing import Protocol
 
 import structlog
 
-from clusters.base import Cluster
+from clusters.base import Cluster, ClusterHealth
 from clusters.clock import Clock, give_way
 from clusters.defects import Defects, Uncontained, fatal
 from clusters.errors import ClusterError
@@ -128,7 +128,7 @@ class Exporter:
         """The services that a bug keeps out of the first state. Peers keep their last endpoints."""
         self.kept = KeptElements(own.origin)
         """What stays published from the journal while part of the source is unreadable."""
-        self._is_partial = False
+        self._awaits_repair = False
         self._unknown_exports = unknown_exports
         self._frozen: set[ServiceKey] = set()
         """The journal's services that stay as they are until the ServiceExports are listed."""
@@ -139,8 +139,8 @@ class Exporter:
 
     @property
     def is_incomplete(self) -> bool:
-        """Whether part of the source has been unknown since the start, so the journal stands in."""
-        return self._is_partial or bool(self._frozen)
+        """Whether publishing needs a current journal to stand in for part of the source."""
+        return self._awaits_repair or bool(self._frozen)
 
     async def run(self) -> None:
         """Reconcile all services after the initial list, then follow changes until cancelled."""
@@ -157,7 +157,7 @@ class Exporter:
         self._state_unreadable()
         self.synced.set()
         self._on_change()
-        if self._is_partial:
+        if self.kept or self._awaits_repair:
             await self._keep_while_partial()
         elif self._frozen and self._unknown_exports is not None:
             async with asyncio.TaskGroup() as group:
@@ -188,10 +188,16 @@ class Exporter:
     def _keep_unread(self) -> None:
         """Keep the journal's elements that may be in a part of the source that is unreadable."""
         health = self._cluster.health()
-        self._is_partial = health.partial or bool(health.partial_services)
-        stated = self._own.stated_services
-        for key in stated if health.partial else stated & health.partial_services:
+        self._awaits_repair = health.damaged or bool(health.partial_services)
+        for key in self._unread_among(self._own.stated_services, health):
             self.kept.add(key, self._own.stated(key))
+
+    def _unread_among(self, keys: set[ServiceKey], health: ClusterHealth) -> set[ServiceKey]:
+        """Return the services that may have elements in an unreadable part of the source."""
+        if health.damaged:
+            return keys
+        missing = keys - self._cluster.services() if health.partial else set()
+        return missing | (keys & health.partial_services)
 
     async def _keep_while_partial(self) -> None:
         """Follow changes, and reconcile ``kept`` as the rest of the source is read."""
@@ -199,15 +205,21 @@ class Exporter:
             _log.warning("services_kept", count=len(self.kept), first=str(min(self.kept)))
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow())
-            while self._is_partial:
+            changes_at_start = self.changes
+            while self.kept or self._awaits_repair:
                 await self._clock.sleep(_PARTIAL_SECONDS)
                 health = self._cluster.health()
-                if not health.partial:
-                    for key in sorted(set(self.kept) - health.partial_services):
-                        self.kept.release(key)
-                        self.reconcile(key)
-                    self._is_partial = bool(health.partial_services)
-            self._on_change()
+                kept = set(self.kept)
+                for key in sorted(kept - self._unread_among(kept, health)):
+                    self.kept.release(key)
+                    self.reconcile(key)
+                is_repaired = not (health.damaged or health.partial_services)
+                # Without an error, the changes come from a repaired source that is still loading.
+                has_error = any(resource.error for resource in health.resources)
+                is_edited = has_error and self.changes > changes_at_start
+                if self._awaits_repair and (is_repaired or is_edited):
+                    self._awaits_repair = False
+                    self._on_change()
 
     async def _reconcile_all(self) -> None:
         began = self._clock.monotonic()

@@ -7,12 +7,16 @@ import shutil
 import pytest
 import yaml
 
-from testbed.virtual.agent_harness import AgentHarness, manifest
+from clusters.folder.source import Folder
+from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness, manifest
+from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.modes.history import service_of
 
 ONE, TWO, THREE = "10.1.0.1", "10.1.0.2", "10.1.0.3"
 LONG_AGO = (1e9, 1e9)
 WHEN = pytest.mark.parametrize("when", ["running", "stopped", "stopped without journal"])
+RESTARTS = pytest.mark.parametrize("when", ["stopped", "stopped without journal"])
+STRAY = "resources: []\n"
 
 
 @pytest.fixture
@@ -301,3 +305,123 @@ async def test_restoring_the_uid_file_and_restarting_ends_the_refusal(agents, so
     path.write_text(uid)
     await happen(agents, "stopped", lambda: None)
     await agents.until(lambda: at_peer(agents) == [TWO], 120)
+
+
+@RESTARTS
+async def test_an_address_can_be_removed_at_a_restart_beside_a_stray_file(agents, source, when):
+    (source / "kustomization.yaml").write_text(STRAY)
+    agents.export("fjord", ONE, TWO)
+    await agents.settle()
+    await happen(agents, when, lambda: agents.export("fjord", ONE))
+    await becomes(agents, ONE)
+    assert "kustomization.yaml" in (await doctor(agents))[1]
+
+
+@in_virtual_time
+async def test_a_new_leader_publishes_beside_a_stray_file(folder):
+    async with AgentHarness(folder, WITH_STANDBY) as agents:
+        (folder / "fjord/source/kustomization.yaml").write_text(STRAY)
+        agents.export("fjord", ONE)
+        leader, _ = await agents.start_with_standby()
+        await agents.stop(leader)
+        agents.export("fjord", TWO)
+        assert await agents.wait_written("mesa", "fjord", TWO) < 15
+
+
+async def test_a_service_whose_file_was_overwritten_by_a_stray_one_stays_published(agents, source):
+    agents.export("fjord", ONE, name="one")
+    await agents.settle()
+    await happen(agents, "stopped", lambda: (source / "one.yaml").write_text('{"error": 401}'))
+    await stays(agents, ONE)
+    (source / "one.yaml").unlink()
+    await becomes(agents)
+
+
+@RESTARTS
+async def test_a_stray_file_keeps_no_address_of_a_deleted_invalid_file(agents, source, when):
+    (source / "kustomization.yaml").write_text(STRAY)
+    two_slices(source)
+    await agents.settle()
+    await happen(agents, when, lambda: DAMAGES["invalid"](source / "two.yaml"))
+    await stays(agents, ONE, TWO)
+    (source / "two.yaml").unlink()
+    await becomes(agents, ONE)
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+async def test_an_edit_is_published_beside_a_damaged_file_without_a_journal(agents, source, damage):
+    two_slices(source)
+    await agents.settle()
+    await happen(agents, "stopped without journal", lambda: DAMAGES[damage](source / "two.yaml"))
+    await stays(agents, ONE, TWO, seconds=15)
+    agents.export("fjord", THREE, name="one")
+    await becomes(agents, THREE)
+    assert "publishes no changes" not in (await doctor(agents))[1]
+
+
+async def test_loading_a_remounted_source_is_not_an_edit(agents, source, monkeypatch):
+    load = Folder._load
+
+    async def load_slowly(folder, path, file):
+        await asyncio.sleep(30 if path == source / "two.yaml" else 0)
+        return await load(folder, path, file)
+
+    keep_uid_in_target(agents)
+    two_slices(source)
+    await agents.settle()
+    await happen(agents, "stopped without journal", lambda: unmount(source))
+    await stays(agents, ONE, TWO, seconds=15)
+    monkeypatch.setattr(Folder, "_load", load_slowly)
+    remount(source)
+    await stays(agents, ONE, TWO)
+
+
+async def test_a_first_start_publishes_at_once_beside_a_damaged_file(agents, source):
+    agents.overrides["fjord"] = {"peers": []}
+    (source / "cart.yaml").write_text("kind: [")
+    await agents.start("fjord")
+    await agents.until(lambda: agents["fjord"].views.health.ready()[0], 2)
+
+
+async def test_an_empty_subdirectory_keeps_no_excluded_namespace(agents, source):
+    (source / "team").mkdir()
+    agents.export("fjord", ONE)
+    await agents.settle()
+    await agents.configure("fjord", source={"namespaces": {"exclude": ["shop"]}})
+    await agents.start("fjord")
+    await becomes(agents)
+
+
+async def test_an_empty_subdirectory_hides_no_edit_that_has_an_old_date(agents, source):
+    def copy_with_dates():
+        (source / "cart.yaml").write_text(manifest(ONE))
+        for path in (source, *source.iterdir()):
+            os.utime(path, LONG_AGO)
+
+    agents.clocks["fjord"].began_ns -= 60 * 10**9  # The file system's clock is not virtual.
+    (source / "team").mkdir()
+    (source / "cart.yaml").write_text(manifest(ONE, TWO))
+    await agents.settle()
+    await happen(agents, "stopped", copy_with_dates)
+    await becomes(agents, ONE)
+
+
+@RESTARTS
+async def test_an_empty_config_map_volume_is_not_unmounted(agents, source, when):
+    def delete_last_key():
+        (source / "cart.yaml").unlink()
+        shutil.rmtree(source / "..1")
+        (source / "..2").mkdir()
+        (source / "..data").unlink()
+        (source / "..data").symlink_to("..2")
+
+    keep_uid_in_target(agents)
+    (source / "..1").mkdir()
+    (source / "..1/cart.yaml").write_text(manifest(ONE))
+    (source / "..data").symlink_to("..1")
+    (source / "cart.yaml").symlink_to("..data/cart.yaml")
+    await agents.settle()
+    await happen(agents, when, delete_last_key)
+    await becomes(agents)
+    await agents.settle()
+    assert (await doctor(agents))[0] == 0
