@@ -398,6 +398,9 @@ class AgentHarness:
         held = self.lease.look()
         running.task.cancel()
         await asyncio.gather(running.task, return_exceptions=True)
+        if running.without_election is not None:
+            # A task that is cancelled before its first step closes nothing.
+            await running.without_election.journal.close()
         if held is not None:
             self.lease.restore(held)
 
