@@ -27,7 +27,7 @@ T = TypeVar("T")
 HANG_SECONDS = 5.0
 """A call that has been running for this long is reported."""
 GIVE_UP_SECONDS = 8.0
-"""An agent that starts or stops waits this long for one call."""
+"""An agent that stops, or starts with the Lease, waits this long for one call."""
 
 _Call = tuple[Future[Any], Callable[[], Any]]
 

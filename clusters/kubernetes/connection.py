@@ -43,7 +43,7 @@ from clusters.kubernetes.kubeconfig import (
     read_kubeconfig,
     read_service_account,
 )
-from clusters.threads import GIVE_UP_SECONDS, HANG_SECONDS, hang_of, ignore_error, result_of
+from clusters.threads import HANG_SECONDS, hang_of, ignore_error, result_of
 
 REFRESH_SECONDS = 60.0
 _FRESH_SECONDS = 0.25
@@ -95,12 +95,7 @@ class ApiConnection:
 
     async def check(self) -> None:
         """Read the configuration once; raises :class:`KubeconfigError` when it is unusable."""
-        try:
-            async with Deadline(self._clock, self._clock.monotonic() + GIVE_UP_SECONDS):
-                await self._read_if_changed()
-        except TimeoutError as error:
-            message = hang_of("the kubeconfig or the service account's directory")
-            raise KubeconfigError(message, cure="check its disk") from error
+        await self._read_if_changed()
 
     async def route(self) -> ConnectionSettings:
         now = self._clock.monotonic()

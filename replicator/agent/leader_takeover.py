@@ -30,6 +30,7 @@ from replicator.agent.leader.labels import LEADER, STANDBY, LabelPod, Roles
 from replicator.agent.run import run
 from replicator.agent.standby_probes.connection import LeaderConnection
 from replicator.agent.standby_probes.standby import ProbeResponder
+from replicator.agent.start_steps import LISTENERS, start_step
 from replicator.agent.surroundings import PRODUCTION, Surroundings
 from replicator.agent.views.standby import StandByViews
 from replicator.api.address import Address
@@ -125,7 +126,8 @@ class Lifecycle:
             address: Address | None = self._config.health
             if address is not None:
                 self._health = HealthServer(self._views, address, self.leadership.answer)
-                await self._health.start()
+                async with start_step(LISTENERS, self._clock, stop.is_set):
+                    await self._health.start()
                 stack.push_async_callback(self._health.stop)
                 address = self._health.address
             self.leadership.elector.contact = own_contact(address, environ)
@@ -145,7 +147,13 @@ class Lifecycle:
         self, listen: Listen, stop: asyncio.Event, probe: Callable[[], Awaitable[None]]
     ) -> int | None:
         """Wait for leadership and return the term number, or None if stopped first."""
-        async with self._surroundings.serving(self._views, self._config, self._health):
+        serving = self._surroundings.serving(self._views, self._config, self._health)
+        async with contextlib.AsyncExitStack() as stack:
+            # The election is already running, so this agent can win it while a listener hangs.
+            async with start_step(
+                LISTENERS, self._clock, lambda: self.leadership.leads or stop.is_set()
+            ):
+                await stack.enter_async_context(serving)
             listener = listen(lambda _: STANDING_BY, Load())
             await listener.start(_no_link)
             _log.info("standing_by", instance=self.leadership.me)

@@ -16,6 +16,7 @@ import structlog
 
 from replicator.agent.build import Parts
 from replicator.agent.local_cluster import Works
+from replicator.agent.start_steps import LISTENERS, start_step
 from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.api.listeners import HealthServer
 from replicator.errors import JournalError
@@ -45,7 +46,9 @@ async def run(
         stack.push_async_callback(parts.journal.close)
         # Restore before a peer or an operator can connect. A failed read is retried later.
         await parts.failover.flush()
-        await stack.enter_async_context(parts.surroundings.serving(parts.views, config, health))
+        holds_lease = parts.views.leadership is not None
+        async with start_step(LISTENERS, parts.clock, lambda: holds_lease or stop.is_set()):
+            await stack.enter_async_context(parts.surroundings.serving(parts.views, config, health))
         await listener.start(links.serve)
         me = agent.replica.me
         _log.info("agent_started", cluster=me.cluster, instance=me.instance)

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 import structlog
 
 from clusters.lookups import socket_addresses
-from clusters.threads import GIVE_UP_SECONDS, hang_of
 from replicator.agent.leader.election import Leadership
 from replicator.agent.views.status import Views
 from replicator.api.address import TcpAddress
@@ -113,8 +112,4 @@ async def xds_server(config: Config) -> XdsServer:
             f"xds.listen is set, but the xDS libraries cannot be imported: {error}",
             cure="install crdt-replicator with its extra `xds`, or use the container image",
         ) from error
-    try:
-        async with asyncio.timeout(GIVE_UP_SECONDS):
-            return await asyncio.to_thread(XdsServer, config.xds)
-    except TimeoutError as error:
-        raise ConfigError(hang_of("a file of xds.tls"), cure="check its disk") from error
+    return await asyncio.to_thread(XdsServer, config.xds)

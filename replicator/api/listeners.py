@@ -23,7 +23,6 @@ from aiohttp.typedefs import Handler
 
 from clusters.lease.steps import Answer
 from clusters.problem import Problem
-from clusters.threads import GIVE_UP_SECONDS, hang_of
 from replicator.api.address import Address, TcpAddress, UnixAddress
 from replicator.api.queries import error_document
 from replicator.api.views import HealthViews
@@ -107,12 +106,7 @@ async def _unix_socket(address: UnixAddress) -> tuple[socket.socket, tuple[int, 
     """Return a bound socket and its file's identity. A thread binds it, as its disk can hang."""
     with contextlib.ExitStack() as stack:
         listener = stack.enter_context(socket.socket(socket.AF_UNIX))
-        try:
-            async with asyncio.timeout(GIVE_UP_SECONDS):
-                file = await asyncio.to_thread(_bind_file, listener, address)
-        except TimeoutError as error:
-            message = hang_of(address.path)
-            raise ConfigError(message, cure="check its disk", code="cannot_listen") from error
+        file = await asyncio.to_thread(_bind_file, listener, address)
         stack.pop_all()
     return listener, file
 

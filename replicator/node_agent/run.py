@@ -120,7 +120,11 @@ async def run(namespace: str, config_map: str, address: str, port: int) -> None:
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     use_daemon_threads()
     connection = ApiConnection.from_kubeconfig(None, None, clock=clock, environ=os.environ)
-    await connection.check()
+    checking = asyncio.create_task(connection.check())
+    await race(checking, stop.wait())
+    if checking.cancelled():
+        return
+    checking.result()
     async with AsyncExitStack() as stack:
         session = ApiSession(connection, clock, response_timeout=10, warnings=WarningLog())
         await stack.enter_async_context(session)

@@ -507,16 +507,14 @@ async def test_a_slow_plugin_delays_no_request_and_outlasts_the_one_that_began_i
     await eventually(lambda: token_of(connection), lambda current: current == "new")
 
 
-async def test_the_startup_check_gives_up_on_a_hanging_kubeconfig_after_eight_seconds(tmp_path):
+async def test_the_startup_check_waits_for_a_slow_kubeconfig(tmp_path):
     clock = FakeClock()
     connection = connect(write(tmp_path / "c", kubeconfig({"token": "a"})), clock)
     with hanging_file(tmp_path / "c"):
         check = asyncio.create_task(connection.check())
-        await clock.run_for(7.9)
+        await clock.run_for(600)
         assert not check.done()
-        await clock.run_for(0.2)
-        with pytest.raises(KubeconfigError, match="has not responded"):
-            await check
+    await check
 
 
 def test_a_plugin_whose_child_keeps_its_output_open_delays_no_exit(tmp_path):
