@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -68,9 +69,23 @@ def _join(host: str) -> tuple[_Name, asyncio.Task[list[ResolveResult]]]:
     return name, name.lookup
 
 
+async def _ask_system(host: str) -> list[ResolveResult]:
+    if host.lower().rstrip(".") != "localhost":
+        return await ThreadedResolver().resolve(host, 0, socket.AF_UNSPEC)
+    # aiohttp omits an IP family that only the loopback interface has, which would move a listener.
+    answers = await asyncio.get_running_loop().getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+    flags = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
+    return [
+        ResolveResult(
+            hostname=host, host=str(address[0]), port=0, family=family, proto=proto, flags=flags
+        )
+        for family, _, proto, _, address in answers
+    ]
+
+
 async def _look_up(host: str, name: _Name) -> list[ResolveResult]:
     try:
-        addresses = await ThreadedResolver().resolve(host, 0, socket.AF_UNSPEC)
+        addresses = await _ask_system(host)
     except socket.gaierror as error:
         if not is_unanswered(error):
             name.addresses = None
@@ -108,6 +123,10 @@ class FallbackResolver(Resolver):
     It is for requests that must not take as long as a lookup can, such as a Lease's renewal.
     """
 
+    def __init__(self, on_outdated: Callable[[], None] = lambda: None) -> None:
+        """``on_outdated`` is called when a late answer differs from the addresses returned."""
+        self._on_outdated = on_outdated
+
     async def _addresses(self, host: str) -> list[ResolveResult]:
         name, lookup = _join(host)
         is_first = name.addresses is None and name.failure is None
@@ -116,7 +135,14 @@ class FallbackResolver(Resolver):
         await asyncio.wait([lookup], timeout=max(0.0, _FRESH_SECONDS - lookup_seconds(host)))
         if name.addresses is None:
             raise socket.gaierror(*name.failure or ())
-        return name.addresses
+        returned = name.addresses
+
+        def compare(_: object) -> None:
+            if name.addresses != returned:
+                self._on_outdated()
+
+        lookup.add_done_callback(compare)
+        return returned
 
 
 async def socket_addresses(host: str, port: int) -> list[tuple[Any, ...]]:

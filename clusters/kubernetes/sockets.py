@@ -83,7 +83,8 @@ class ApiConnector(aiohttp.TCPConnector):
     """A connection pool that uses :class:`ApiSockets`. The work queue limits its size."""
 
     def __init__(self, sockets: ApiSockets) -> None:
-        super().__init__(socket_factory=sockets.create, limit=0, resolver=FallbackResolver())
+        resolver = FallbackResolver(on_outdated=self.clear_dns_cache)
+        super().__init__(socket_factory=sockets.create, limit=0, resolver=resolver)
         self._api_sockets = sockets
         self._used: WeakSet[object] = WeakSet()
         self._retired: WeakSet[object] = WeakSet()

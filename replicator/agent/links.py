@@ -18,6 +18,7 @@ import structlog
 from clusters.clock import Clock, give_way, race
 from clusters.lookups import lookup_seconds
 from clusters.pacer import Pacer
+from clusters.threads import HANG_SECONDS
 from replicator.agent.redial import REDIAL_SECONDS, Redial
 from replicator.agent.storage.recorder import Recorder
 from replicator.config import Peer
@@ -76,11 +77,14 @@ class PeerStatus:
     def obstacle(self) -> ReplicatorError | None:
         """Return why there is no link: a rejection, a lookup that hangs, or the last error."""
         host = urlsplit(self.peer.url).hostname or ""
-        if self.state == "refused" or lookup_seconds(host) < _SLOW_LOOKUP_SECONDS:
+        other_error = None if isinstance(self.error, NameLookupError) else self.error
+        # A resolver that is merely slow must not hide what the last dial has found.
+        patience = _SLOW_LOOKUP_SECONDS if other_error is None else HANG_SECONDS
+        if self.state == "refused" or lookup_seconds(host) < patience:
             return self.error
-        message = f"the DNS lookup of {host} has been waiting for over {_SLOW_LOOKUP_SECONDS:.0f} s"
-        if self.error is not None and not isinstance(self.error, NameLookupError):
-            message += f"; before that, {self.error.message}"
+        message = f"the DNS lookup of {host} has been waiting for over {patience:.0f} s"
+        if other_error is not None:
+            message += f"; before that, {other_error.message}"
         return NameLookupError(message, cure=CURE_NAME_SERVERS)
 
 

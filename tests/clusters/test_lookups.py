@@ -7,6 +7,7 @@ import pytest
 
 from clusters.lookups import FallbackResolver, Resolver, lookup_seconds
 from clusters.threads import use_daemon_threads
+from replicator.transport.overload.connection_limiter import listen
 from testbed.waiting import eventually
 from tests.support.hangs import Gate, SystemResolver
 
@@ -68,3 +69,19 @@ async def test_a_deleted_name_has_no_fallback_and_a_peers_name_never_has_one(sys
             await Resolver().resolve("api.test")
     with Gate() as system.gates["api.test"], pytest.raises(socket.gaierror, match="lookup failed"):
         await FallbackResolver().resolve("api.test")
+
+
+async def test_localhost_keeps_a_family_that_only_the_loopback_interface_has(system, monkeypatch):
+    look_up = socket.getaddrinfo
+
+    def on_ipv6_host(host, port, family=0, type=0, proto=0, flags=0):  # noqa: A002 - as in the standard library
+        if flags & socket.AI_ADDRCONFIG:
+            raise socket.gaierror(socket.EAI_NONAME, "no IPv6 address")
+        return look_up(host, port, family, type, proto, flags)
+
+    system.answers["localhost"] = "127.0.0.1"
+    monkeypatch.setattr(socket, "getaddrinfo", on_ipv6_host)
+    with await listen("localhost", 0) as listening:
+        assert listening.getsockname()[0] == "127.0.0.1"
+    with Gate() as system.gates["localhost"], await listen("localhost", 0) as listening:
+        assert listening.getsockname()[0] == "127.0.0.1"
