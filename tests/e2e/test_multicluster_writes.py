@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from collections import Counter
 
 import pytest
@@ -15,6 +14,7 @@ import pytest
 from testbed.kube.api import Object
 from testbed.objects import (
     IMPORTED_SERVICE_LABEL,
+    NAMESPACE,
     SLICES,
     SOURCE_LABEL,
     change,
@@ -179,7 +179,7 @@ async def test_unmanaged_objects_with_the_imports_name_are_left_alone(
         await west.create(services_in(), service),
         await west.create(SLICES, theirs),
     ]
-    marks, began = await mcs.marks(), time.monotonic()
+    marks = await mcs.marks()
 
     await mcs.offer("east", name, {"10.3.45.1": True})
     await mcs.expect_import("north", name, {"east"})
@@ -196,11 +196,12 @@ async def test_unmanaged_objects_with_the_imports_name_are_left_alone(
         assert now["metadata"]["uid"] == was["metadata"]["uid"]
         assert now["metadata"]["resourceVersion"] == was["metadata"]["resourceVersion"]
     asked = [call for call in await mcs.writes_since(marks, "west") if name in call.name]
-    # The agent tries to create the import after each start, and then about once a minute.
-    assert {(call.verb, call.resource, call.code) for call in asked} == {
-        ("create", "serviceimports", 409)
-    }
-    assert len(asked) <= 2 + (time.monotonic() - began) // 50
+    # The agent only warns, at most once after each start.
+    assert {(call.verb, call.resource, call.code) for call in asked} == {("create", "events", 201)}
+    assert len(asked) <= 2
+    selector = {"fieldSelector": f"involvedObject.name={name}"}
+    events = await west.get(f"/api/v1/namespaces/{NAMESPACE}/events", selector)
+    assert {event["reason"] for event in events["items"]} == {"ImportOfAnotherController"}
 
 
 @pytest.mark.covers("K12")
