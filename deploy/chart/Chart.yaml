@@ -2,5 +2,5 @@ apiVersion: v2
 name: crdt-replicator
 description: Replicates service endpoints between clusters
 type: application
-version: 1.13.0
-appVersion: 1.13.0
+version: 1.14.0
+appVersion: 1.14.0
