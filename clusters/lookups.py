@@ -37,6 +37,8 @@ class _Name:
     """The last answer. It outlasts silent name servers, but not the deletion of the name."""
     failure: tuple[object, ...] | None = None
     """The arguments of the last lookup's error, if it failed."""
+    is_local: bool = False
+    """Whether the agent listens on this name."""
 
 
 _NAMES: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, _Name]] = WeakKeyDictionary()
@@ -69,8 +71,8 @@ def _join(host: str) -> tuple[_Name, asyncio.Task[list[ResolveResult]]]:
     return name, name.lookup
 
 
-async def _ask_system(host: str) -> list[ResolveResult]:
-    if host.lower().rstrip(".") != "localhost":
+async def _ask_system(host: str, name: _Name) -> list[ResolveResult]:
+    if not name.is_local:
         return await ThreadedResolver().resolve(host, 0, socket.AF_UNSPEC)
     # aiohttp omits an IP family that only the loopback interface has, which would move a listener.
     answers = await asyncio.get_running_loop().getaddrinfo(host, 0, type=socket.SOCK_STREAM)
@@ -85,7 +87,7 @@ async def _ask_system(host: str) -> list[ResolveResult]:
 
 async def _look_up(host: str, name: _Name) -> list[ResolveResult]:
     try:
-        addresses = await _ask_system(host)
+        addresses = await _ask_system(host, name)
     except socket.gaierror as error:
         if not is_unanswered(error):
             name.addresses = None
@@ -151,6 +153,12 @@ async def socket_addresses(host: str, port: int) -> list[tuple[Any, ...]]:
         return _numeric(host, port)
     results = await FallbackResolver().resolve(host, port)
     return [address for result in results for address in _numeric(result["host"], port)]
+
+
+async def listening_addresses(host: str, port: int) -> list[tuple[Any, ...]]:
+    """Like :func:`socket_addresses`, for a host on which the agent listens."""
+    _names().setdefault(host, _Name()).is_local = True
+    return await socket_addresses(host, port)
 
 
 def _numeric(address: str, port: int) -> list[tuple[Any, ...]]:

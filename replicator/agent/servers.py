@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from clusters.lookups import socket_addresses
+from clusters.lookups import listening_addresses
 from replicator.agent.leader.election import Leadership
 from replicator.agent.views.status import Views
 from replicator.api.address import TcpAddress
@@ -37,7 +37,7 @@ async def look_up_listeners(config: Config) -> None:
     """
     addresses = config.listen, config.operator, config.health, config.discovery
     tcp = [address for address in addresses if isinstance(address, TcpAddress)]
-    lookups = (socket_addresses(address.host, address.port) for address in tcp)
+    lookups = (listening_addresses(address.host, address.port) for address in tcp)
     await asyncio.gather(*lookups, return_exceptions=True)
 
 

@@ -71,7 +71,10 @@ async def test_a_deleted_name_has_no_fallback_and_a_peers_name_never_has_one(sys
         await FallbackResolver().resolve("api.test")
 
 
-async def test_localhost_keeps_a_family_that_only_the_loopback_interface_has(system, monkeypatch):
+@pytest.mark.parametrize("host", ["localhost", "loopback.test"])
+async def test_a_listener_keeps_a_family_that_only_the_loopback_interface_has(
+    system, monkeypatch, host
+):
     look_up = socket.getaddrinfo
 
     def on_ipv6_host(host, port, family=0, type=0, proto=0, flags=0):  # noqa: A002 - as in the standard library
@@ -79,9 +82,9 @@ async def test_localhost_keeps_a_family_that_only_the_loopback_interface_has(sys
             raise socket.gaierror(socket.EAI_NONAME, "no IPv6 address")
         return look_up(host, port, family, type, proto, flags)
 
-    system.answers["localhost"] = "127.0.0.1"
+    system.answers[host] = "127.0.0.1"
     monkeypatch.setattr(socket, "getaddrinfo", on_ipv6_host)
-    with await listen("localhost", 0) as listening:
+    with await listen(host, 0) as listening:
         assert listening.getsockname()[0] == "127.0.0.1"
-    with Gate() as system.gates["localhost"], await listen("localhost", 0) as listening:
+    with Gate() as system.gates[host], await listen(host, 0) as listening:
         assert listening.getsockname()[0] == "127.0.0.1"

@@ -22,7 +22,7 @@ from weakref import WeakSet
 
 import structlog
 
-from clusters.lookups import socket_addresses
+from clusters.lookups import listening_addresses
 from replicator.transport.log_limiter import LogRateLimiter
 
 _PREFIX = 64
@@ -71,7 +71,7 @@ async def listen(host: str, port: int) -> socket.socket:
     """Create a non-blocking listening socket. Raises :class:`OSError` on failure."""
     if host == "::" and not socket.has_dualstack_ipv6():
         host = "0.0.0.0"  # noqa: S104 - all interfaces were requested, and the kernel has no IPv6
-    resolved = await socket_addresses(host, port)
+    resolved = await listening_addresses(host, port)
     family, _, _, _, address = resolved[0]
     dual = family == socket.AF_INET6 and host == "::"
     made = socket.create_server(address[:2], family=family, backlog=_BACKLOG, dualstack_ipv6=dual)
