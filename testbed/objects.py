@@ -5,6 +5,7 @@ Builders return plain dictionaries. Addresses are from private ranges and have n
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -108,6 +109,17 @@ def readiness(slices: Objects) -> dict[str, bool]:
         for each in slices
         for one in each.get("endpoints") or ()
         for address in one["addresses"]
+    }
+
+
+def omitted_addresses(slices: Objects) -> set[str]:
+    """Return the addresses that the slices record in their annotation of omitted endpoints."""
+    annotations = (manifest["metadata"].get("annotations", {}) for manifest in slices)
+    return {
+        address
+        for annotated in annotations
+        for entry in json.loads(annotated.get("replicator.dev/omitted", "[]"))
+        for address in entry["addresses"]
     }
 
 

@@ -10,7 +10,16 @@ from replicator.checkpoint.document import KEY, MAX_BYTES
 from replicator.config import load_config
 from testbed.agents import ACCOUNT, Mesh
 from testbed.kube.control_plane import ControlPlane
-from testbed.objects import NAMESPACE, offer, versions
+from testbed.objects import (
+    NAMESPACE,
+    SERVICE_LABEL,
+    SLICES,
+    imported,
+    offer,
+    omitted_addresses,
+    readiness,
+    versions,
+)
 
 from .api_client import cluster_of
 from .multicluster import RBAC
@@ -48,7 +57,12 @@ async def test_a_drain_survives_the_loss_of_all_agents_and_undrain_applies_witho
             done = await command(folder, "drain", "b", "--service=shop/cart", "--last")
             assert (done.returncode, done.stderr) == (0, "")
             assert json.loads(done.stdout)["durable"]
-            drained = await mesh.expect("a", "cart", {"10.2.0.1": False}, source="b")
+            drained = await a.admin.wait_for(
+                SLICES,
+                lambda slices: omitted_addresses(slices) == {"10.2.0.1"} and not readiness(slices),
+                what="the slices omit the drained cluster",
+                query=imported(SERVICE_LABEL, "cart", "b"),
+            )
             await replace_agents()
             assert versions(await mesh.slices("a", "cart", "b")) == versions(drained)
             assert "drained-last" in (await command(folder, "history")).stdout

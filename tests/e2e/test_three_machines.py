@@ -17,8 +17,11 @@ RELOADED = "until ssh fra grep tls_reloaded /srv/replicator.log; do sleep 1; don
 NGINX_INSTALLED = """
 ssh fra 'mount -t tmpfs tmpfs /var/log/nginx; mount -t tmpfs tmpfs /var/lib/nginx; nginx'
 """
-SERVERS_STOPPED = "ssh fra systemctl stop cart; ssh iad systemctl stop cart replicator"
-"""What step 4 leaves behind."""
+SERVERS_STOPPED = """
+ssh fra systemctl stop cart; ssh iad systemctl stop cart replicator
+until call | grep -q sin; do sleep 1; done
+"""
+"""What step 4 leaves behind. Without the failover, step 6 would not wait for a probe of fra."""
 
 pytestmark = [
     pytest.mark.e2e,
@@ -49,7 +52,7 @@ def run(folder, *steps, network=IPV4):
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    assert not re.findall(r"kube-proxy|NetworkPolic|warning", done.stdout + done.stderr)
+    assert not re.findall(r".*(?:kube-proxy|NetworkPolic|warning).*", done.stdout + done.stderr)
     return done.stdout
 
 

@@ -16,6 +16,7 @@ from testbed.objects import (
     SERVICE_LABEL,
     SERVICES,
     SLICES,
+    omitted_addresses,
     pod,
     readiness,
     running,
@@ -83,13 +84,16 @@ class Cluster:
         for path in (EXPORTS, *(f"{SERVICES}/{name}" for name in self._services), PODS):
             await self.api.delete(path)
 
-    async def routes(self, name, *ready, off=()):
-        """Wait until a Service has exactly these endpoints, and return its slices."""
+    async def routes(self, name, *ready, off=(), unlisted=()):
+        """Wait until a Service has exactly these endpoints, and return its slices.
+
+        The ``unlisted`` addresses must be known, but only to the slices' annotations.
+        """
         wanted = dict.fromkeys(ready, True) | dict.fromkeys(off, False)
         return await self.api.wait_for(
             SLICES,
-            lambda found: readiness(found) == wanted,
-            what=f"{name} has {wanted}",
+            lambda found: readiness(found) == wanted and omitted_addresses(found) >= set(unlisted),
+            what=f"{name} has {wanted} and omits {unlisted}",
             query={"labelSelector": f"{SERVICE_LABEL}={name}"},
         )
 

@@ -273,7 +273,7 @@ async def test_a_drain_is_offered_only_once_all_members_crash(fjord, mesa, name,
     [command] = await doctor("removes their names")
     await fjord.decide(*command.split())
     stack.push_async_callback(fjord.decide, *f"un{command}".split())
-    await fjord.routes(name, LOCAL, off=remote)
+    await fjord.routes(name, LOCAL, unlisted=remote)
 
 
 async def test_a_port_conflict_comes_first_as_pods_out_of_use(fjord, mesa, name, cli):

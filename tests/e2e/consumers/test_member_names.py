@@ -144,7 +144,7 @@ async def test_drained_members_stay_off_when_the_other_cluster_fails_its_probes(
         [found] = await fjord.api.wait_for(SERVICES, bool, what="an import", query=of_service(name))
         derived = found["metadata"]["name"]
         await fjord.decide("drain", "mesa", f"--service={NAMESPACE}/{name}")
-        await fjord.routes(derived, TUNDRA, off=[MESA])
+        await fjord.routes(derived, TUNDRA, unlisted=[MESA])
         await fjord.routes(witness, FJORD, TUNDRA)
         # Both services have this address. A probe counts for the witness only once the prober has
         # read its endpoints, which can be a moment after they are routed.
@@ -155,4 +155,4 @@ async def test_drained_members_stay_off_when_the_other_cluster_fails_its_probes(
             await fjord.routes(witness, FJORD, off=[TUNDRA])
             # Only a plan from after the verdict lists this member.
             await tundra.start_pod(name, 1, "10.60.0.2")
-            await fjord.routes(derived, TUNDRA, "10.60.0.2", off=[MESA])
+            await fjord.routes(derived, TUNDRA, "10.60.0.2", unlisted=[MESA])

@@ -120,7 +120,7 @@ async def test_a_forbidden_cluster_stays_off_after_the_only_exported_service_is_
     await fjord.api.patch(f"{imports_in()}/{name}", {"metadata": {"annotations": policy}})
     await replace_service(mesa, name, fjord.routes(derived))
     await tundra.export(name, "10.60.0.1")
-    await fjord.routes(derived, REMOTE, off=["10.60.0.1"])
+    await fjord.routes(derived, REMOTE, unlisted=["10.60.0.1"])
 
 
 @pytest.mark.slow
