@@ -14,6 +14,8 @@ GUIDE = (ROOT / "docs/guides/three-machines.md").read_text("utf-8")
 IPV4, IPV6 = "192.0.2.", "2001:db8::"
 """The machines' addresses, without their numbers. The guide has the first."""
 RELOADED = "until ssh fra grep tls_reloaded /srv/replicator.log; do sleep 1; done"
+NOT_PROBED_YET = re.compile(r"replicator: (?:path|cluster) .*: warning: no .* accepted.*")
+"""What `status` can print in the loop of step 3, which ends once the probes are accepted."""
 NGINX_INSTALLED = """
 ssh fra 'mount -t tmpfs tmpfs /var/log/nginx; mount -t tmpfs tmpfs /var/lib/nginx; nginx'
 """
@@ -52,7 +54,9 @@ def run(folder, *steps, network=IPV4):
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    assert not re.findall(r".*(?:kube-proxy|NetworkPolic|warning).*", done.stdout + done.stderr)
+    messages = done.stdout + done.stderr
+    assert not re.findall(r".*(?:kube-proxy|NetworkPolic).*", messages)
+    assert not re.findall(r".*warning.*", NOT_PROBED_YET.sub("", messages))
     return done.stdout
 
 
