@@ -113,7 +113,8 @@ class RoutingReport:
 
     def status(self) -> RoutingStatus:
         """Return the ``routing`` part of the status document."""
-        groups = self._groups()
+        served = list(self._served())
+        groups = self._groups(served)
         counts = _count(groups)
         abnormal = [group for group in groups if group.summary.outcome is not RouteOutcome.NORMAL]
         shown = abnormal[:MAX_GROUPS]
@@ -124,7 +125,7 @@ class RoutingReport:
         clusters = self.planner.inventory.remote_clusters()
         restrictions = self._restrictions()
         sole = without_alternative(self.planner.router)
-        routes = list(self._routes())
+        routes = [(key, summary) for key, _, summary in served]
         left = smallest_remainders(routes)
         return {
             "outcomes": {
@@ -158,7 +159,7 @@ class RoutingReport:
 
     def counts(self) -> Counter[tuple[RouteOutcome, bool]]:
         """Count services by their worst outcome and by whether a fault causes it."""
-        return _count(self._groups())
+        return _count(self._groups(self._served()))
 
     def summary(self, key: ServiceKey, summary: Summary) -> RouteSummary:
         """Render a route summary, dated by its causes where possible: they outlive restarts."""
@@ -307,10 +308,10 @@ class RoutingReport:
     def _routes(self) -> Routes:
         return ((key, summary) for key, _, summary in self._served())
 
-    def _groups(self) -> list[_Group]:
+    def _groups(self, served: Iterable[tuple[ServiceKey, Output, Summary]]) -> list[_Group]:
         """Group all routes, worst first. Among equally bad ones, namespaces take turns."""
         groups: dict[object, _Group] = {}
-        for key, output, summary in self._served():
+        for key, output, summary in served:
             causes = *summary.causes.items(), *summary.zones.items(), summary.still_listed
             shape = summary.outcome, summary.active, *causes
             group = groups.get(shape) or groups.setdefault(shape, _Group(summary))
