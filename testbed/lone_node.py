@@ -243,9 +243,13 @@ class LoneNode:
               chain out {{ type filter hook output priority 0; {ip} saddr {backend} drop; }}
             }}""")
 
-    def connect(self, origin: Namespace, to: Socket) -> tuple[socket.socket, socket.socket]:
+    def connect(
+        self, origin: Namespace, to: Socket, source_port: int | None = None
+    ) -> tuple[socket.socket, socket.socket]:
         """Return the client's and the server's end of a new connection."""
         client = origin.socket(to[0])
+        if source_port is not None:
+            client.bind(("", source_port))
         client.connect(to)
         server = self._stack.enter_context(self.listener.accept()[0])
         server.settimeout(client.gettimeout())

@@ -7,6 +7,7 @@ import socket
 import time
 from base64 import b64encode
 from contextlib import AsyncExitStack, suppress
+from itertools import count
 
 import aiohttp
 import pytest
@@ -32,6 +33,8 @@ pytestmark = [pytest.mark.e2e, pytest.mark.kernel, pytest.mark.slow, pytest.mark
 KEEPS_UDP_FLOWS = VERSION < (1, 30, 6) or (1, 31) <= VERSION < (1, 31, 2)
 """These releases lack the fix kubernetes/kubernetes#127780."""
 SERVICES = {f"s{number}": f"10.200.0.{number}" for number in range(10, 30)}
+UNUSED_PORTS = count(20000)
+"""Below the ephemeral range. A connection that reuses a port just after its reset is reset too."""
 
 
 def endpoints(ready):
@@ -83,7 +86,7 @@ async def resets_until_moved(net, client):
         with suppress(ConnectionResetError):
             await asyncio.get_running_loop().sock_recv(client, 1)
         resets += 1
-        client, server = net.connect(net.pod, frontend)
+        client, server = net.connect(net.pod, frontend, next(UNUSED_PORTS))
         if server.getsockname()[0] == IPV4.spare:
             return resets
 
