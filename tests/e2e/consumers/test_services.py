@@ -145,6 +145,8 @@ async def test_an_evacuation_warns_about_slices_left_by_a_removed_selector(fjord
     await mesa.deploy(name, "10.40.0.1")
     await fjord.deploy(f"{name}-local", "10.20.0.2", affinity="")
     await fjord.routes(f"{name}-local", "10.20.0.2")
+    await mesa.routes(name, "10.40.0.1", off=["10.20.0.1"])
+    await fjord.routes(name, "10.20.0.1", off=["10.40.0.1"])
     backend = {"annotations": {"replicator.dev/backend": f"{name}-local"}}
     await fjord.api.patch(f"{SERVICES}/{name}", {"metadata": backend, "spec": {"selector": None}})
     await fjord.event(name, "LeftoverEndpoints")
