@@ -162,5 +162,6 @@ async def listening_addresses(host: str, port: int) -> list[tuple[Any, ...]]:
 
 
 def _numeric(address: str, port: int) -> list[tuple[Any, ...]]:
-    """Convert an IP address, which never blocks."""
-    return socket.getaddrinfo(address, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    """Convert an IP address, which never blocks. glibc takes ``*`` for all interfaces."""
+    flags = socket.AI_NUMERICHOST | socket.AI_PASSIVE
+    return socket.getaddrinfo(address, port, type=socket.SOCK_STREAM, flags=flags)

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from clusters.lookups import FallbackResolver, Resolver, lookup_seconds
+from clusters.lookups import FallbackResolver, Resolver, listening_addresses, lookup_seconds
 from clusters.threads import use_daemon_threads
 from replicator.transport.overload.connection_limiter import listen
 from testbed.waiting import eventually
@@ -88,3 +88,9 @@ async def test_a_listener_keeps_a_family_that_only_the_loopback_interface_has(
         assert listening.getsockname()[0] == "127.0.0.1"
     with Gate() as system.gates[host], await listen(host, 0) as listening:
         assert listening.getsockname()[0] == "127.0.0.1"
+
+
+@pytest.mark.linux("glibc's wildcard host")
+async def test_a_listener_on_a_star_binds_all_interfaces():
+    addresses = await listening_addresses("*", 7443)
+    assert addresses[0][4] == ("0.0.0.0", 7443)
