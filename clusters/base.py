@@ -68,6 +68,8 @@ class ClusterHealth:
     """The services of which only some addresses have ever been readable."""
     is_new: bool = False
     """This process has created the cluster's UID, so no peer accepts it in place of another."""
+    is_recovering: bool = False
+    """The source is :attr:`damaged` only until its repaired files are loaded."""
 
     @property
     def counters(self) -> dict[str, int]:

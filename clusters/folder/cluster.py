@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,7 +21,7 @@ from clusters.errors import WriteError
 from clusters.folder.identity import UID_FILE, read_or_make_uid, read_uid
 from clusters.folder.own_files import OwnFiles
 from clusters.folder.source import Folder
-from clusters.folder.vacancies import FormerRun
+from clusters.folder.vacancies import FormerRun, Subdirectory
 from clusters.folder.walk import walk_below
 from clusters.model import LocalService, Manifest, ServiceKey, SliceChange
 from clusters.names import Reference
@@ -121,11 +121,24 @@ class DirectoryCluster:
     def continue_from(self, former: FormerRun) -> None:
         """Expect the source to be as the journal describes it. Call this before :meth:`uid`."""
         if self._source is not None:
-            admitted = filter(self._namespaces.admits_service, former.addresses)
-            addresses = {key: former.addresses[key] for key in admitted}
-            self._source.former = replace(former, addresses=addresses)
-            if addresses:
+            self._source.former = former
+            self._source.vacancies.continue_from(former)
+            if any(map(self._namespaces.admits_service, former.services)):
                 self._source.vacancies.await_root()
+
+    def record_subdirectories(self, record: Callable[[Mapping[Path, Subdirectory]], None]) -> None:
+        """Call ``record`` whenever the journal's :attr:`FormerRun.subdirectories` are outdated."""
+        if (source := self._source) is None:
+            return
+        recorded = source.former.subdirectories
+
+        def record_changes(subdirectories: Mapping[Path, Subdirectory]) -> None:
+            nonlocal recorded
+            if subdirectories != recorded:
+                recorded = subdirectories
+                record(subdirectories)
+
+        source.record_subdirectories = record_changes
 
     async def uid(self) -> str:
         """Return the UID from the hidden UID file, creating the file on first use.
@@ -208,6 +221,7 @@ class DirectoryCluster:
             damaged=source.damaged,
             partial_services=source.partial_services,
             is_new=self._is_new,
+            is_recovering=source.is_recovering,
         )
 
     async def apply(self, change: SliceChange) -> None:

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -35,7 +35,7 @@ from clusters.folder.manifest_file import (
     counts,
     read_manifests,
 )
-from clusters.folder.vacancies import FormerRun, Vacancies
+from clusters.folder.vacancies import FormerRun, Subdirectory, Vacancies
 from clusters.folder.walk import Walk, duplicate_error, stat_files, walk_below
 from clusters.model import Manifest, ServiceKey
 from clusters.names import Reference
@@ -108,6 +108,8 @@ class Folder:
         self.former = FormerRun()
         """What the agent's last run knew, with the UID of this run."""
         self.vacancies = Vacancies(root)
+        self.record_subdirectories: Callable[[Mapping[Path, Subdirectory]], None] = lambda _: None
+        """Receives the subdirectories that the next run should expect, after each full scan."""
         self.file_errors = 0
         """The number of times a file was rejected since startup."""
         self.ignored: list[str] = []
@@ -154,8 +156,16 @@ class Folder:
     @property
     def damaged(self) -> bool:
         """Whether the unknown content is more than stray files."""
+        return self._was_damaged or self._has_damage()
+
+    @property
+    def is_recovering(self) -> bool:
+        """Whether the damage is repaired, but the repaired files are not all loaded yet."""
+        return self._was_damaged and not self._has_damage()
+
+    def _has_damage(self) -> bool:
         has_damaged_file = any(not file.is_stray for file in self._unknown_files())
-        return self._was_damaged or bool(self._unreadable) or has_damaged_file
+        return bool(self._unreadable) or has_damaged_file
 
     def _unknown_files(self) -> Iterator[_File]:
         failed = (file for file in self._files.values() if file.error is not None)
@@ -272,6 +282,7 @@ class Folder:
             walk = await self._reader.run(self._walk)
             self._unreadable = walk.unreadable
             self.ignored = sorted(walk.ignored)
+            self.record_subdirectories(self.vacancies.subdirectories)
             return walk
         return await self._reader.run(stat_files, placed, self.root)
 
@@ -307,12 +318,11 @@ class Folder:
             for path in gone:  # Delete last, so that a rename never removes objects.
                 self._replace_objects(path, self._files.pop(path), {})
             has_unread = any(file.unread for file in self._files.values())
-            self._was_damaged &= has_unread
+            self._was_damaged &= has_unread or self._missing is not None
             self._log_new_problems()
             if settled and self._missing is None:
                 # A scan of renamed files alone says nothing about the files that it skipped.
                 if not self.synced.is_set() and not has_unread:
-                    self._unreadable |= self.vacancies.explain_losses(self.former, self.catalog)
                     self.synced.set()
                 if self.uid and self._uid_lost and self.root not in self._unreadable:
                     # Restore it only after changes settle, so that `rm -r` can finish.

@@ -1,20 +1,28 @@
 """Tells a source directory that was replaced by an empty one from one that was emptied.
 
 Unmounting a volume leaves an empty directory behind, as deleting its last file does. A running
-agent sees the difference in the directory's inode. A starting agent has only the UID file and its
-journal. :mod:`clusters.folder.source` treats a vacant directory like one that it cannot list.
+agent sees the difference in the directory's inode. A starting agent has the UID file, and the
+subdirectories' inodes in its journal. :mod:`clusters.folder.source` treats a vacant directory like
+one that it cannot list.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import NamedTuple
 
 from clusters.folder.walk import Inode, Walk
 from clusters.model import ServiceKey
-from clusters.reading.catalog import ServiceCatalog
+
+
+class Subdirectory(NamedTuple):
+    """Identifies a subdirectory across restarts, which can change device numbers."""
+
+    inode: int
+    parent_inode: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,8 +32,10 @@ class FormerRun:
     uid: str = ""
     published_ns: int | None = None
     """When the journal's state was published, or None if it has no state."""
-    addresses: Mapping[ServiceKey, Collection[str]] = field(default_factory=dict)
-    """The published services, each with its addresses."""
+    services: frozenset[ServiceKey] = frozenset()
+    """The published services."""
+    subdirectories: Mapping[Path, Subdirectory] = field(default_factory=dict)
+    """The subdirectories that had manifests."""
 
 
 class Vacancies:
@@ -35,27 +45,20 @@ class Vacancies:
         self._root = root
         self._inodes: dict[Path, Inode] = {}
         """Each directory's inode at the last scan that did not find it vacant."""
-        self._awaited: set[Path] = set()
-        """The directories that probably had files before the agent started, and have none since."""
-        self._suspects: list[Path] = []
-        """The empty subdirectories of the last scan."""
-        self._modified_ns = 0
-        """The latest modification in the last scan."""
+        self._awaits_root = False
+        """Whether the root probably had files before the agent started, and has none since."""
+        self._published_ns = 0
+        self.subdirectories: Mapping[Path, Subdirectory] = {}
+        """The subdirectories that have manifests or are vacant, for the journal."""
 
     def await_root(self) -> None:
         """Take the root for vacant until it has a manifest or is known to be mounted."""
-        self._awaited.add(self._root)
+        self._awaits_root = True
 
-    def explain_losses(self, former: FormerRun, catalog: ServiceCatalog) -> dict[Path, str]:
-        """Return the empty subdirectories as vacant if nothing else explains a lost address.
-
-        Call this once, after the first complete scan.
-        """
-        is_untouched = former.published_ns is not None and self._modified_ns < former.published_ns
-        if not (self._suspects and is_untouched and _lacks_addresses(former, catalog)):
-            return {}
-        self._awaited.update(self._suspects)
-        return {directory: self._error(directory) for directory in self._suspects}
+    def continue_from(self, former: FormerRun) -> None:
+        """Expect manifests in the subdirectories that had some in the agent's last run."""
+        self._published_ns = former.published_ns or 0
+        self.subdirectories = former.subdirectories
 
     def review(
         self, walk: Walk, known_files: Iterable[Path], *, is_mounted: bool, lost_uid: bool
@@ -68,10 +71,12 @@ class Vacancies:
         occupied = _directories_of((*walk.found, *walk.unreadable)) | walk.unreadable.keys()
         if is_mounted:
             occupied.add(self._root)
-        self._awaited = (self._awaited & walk.inodes.keys()) - occupied
+        self._awaits_root &= self._root not in occupied
         emptied = _directories_of(known_files) - occupied
-        vacant = self._awaited | {path for path in emptied if self._is_replaced(path, walk)}
-        if lost_uid and self._root in emptied:
+        vacant = {path for path in emptied if self._is_replaced(path, walk)}
+        expected = (self.subdirectories.keys() & walk.inodes.keys()) - occupied - {self._root}
+        vacant |= {path for path in expected if self._is_uncovered_mount_point(path, walk)}
+        if self._awaits_root or (lost_uid and self._root in emptied):
             vacant.add(self._root)
         unchanged = {
             directory: inode
@@ -81,10 +86,28 @@ class Vacancies:
         if self._root not in vacant:
             unchanged.pop(self._root, None)
         self._inodes = walk.inodes | unchanged
-        self._suspects = [directory for directory in walk.empty if directory != self._root]
-        self._modified_ns = walk.modified_ns
+        self._note_subdirectories(walk, occupied, vacant)
         outermost = (path for path in sorted(vacant) if vacant.isdisjoint(path.parents))
         return {directory: self._error(directory) for directory in outermost}
+
+    def _note_subdirectories(self, walk: Walk, occupied: set[Path], vacant: set[Path]) -> None:
+        missed = {
+            directory: known
+            for directory, known in self.subdirectories.items()
+            if not vacant.isdisjoint((directory, *directory.parents))
+        }
+        present = (occupied & walk.inodes.keys()) - {self._root}
+        self.subdirectories = missed | {path: _subdirectory(path, walk) for path in present}
+
+    def _is_uncovered_mount_point(self, directory: Path, walk: Walk) -> bool:
+        """Whether an old directory has taken the place of ``directory`` alone.
+
+        A tool that deletes the last file and creates the directory again leaves a recent one.
+        """
+        known = self.subdirectories[directory]
+        current = _subdirectory(directory, walk)
+        is_replaced = current.inode != known.inode and current.parent_inode == known.parent_inode
+        return is_replaced and walk.modified_ns[directory] < self._published_ns
 
     def _is_replaced(self, directory: Path, walk: Walk) -> bool:
         """Whether another directory or a link has taken the place of ``directory`` alone."""
@@ -115,8 +138,7 @@ def _directories_of(paths: Iterable[Path]) -> set[Path]:
     return parents.union(*(parent.parents for parent in parents))
 
 
-def _lacks_addresses(former: FormerRun, catalog: ServiceCatalog) -> bool:
-    return any(
-        set(addresses) - {endpoint.address for endpoint in catalog.local(key).endpoints}
-        for key, addresses in former.addresses.items()
-    )
+def _subdirectory(directory: Path, walk: Walk) -> Subdirectory:
+    _, inode = walk.inodes[directory]
+    _, parent_inode = walk.inodes[directory.parent]
+    return Subdirectory(inode, parent_inode)

@@ -42,11 +42,8 @@ class Walk:
     """A warning for each path that is not read but was probably meant to be."""
     inodes: dict[Path, Inode] = field(default_factory=dict)
     """The inode of each directory."""
-    empty: list[Path] = field(default_factory=list)
-    """The directories without a visible entry."""
-    modified_ns: int = 0
-    """The latest modification of a directory or manifest file. A copy can keep a file's mtime, so
-    its ctime counts."""
+    modified_ns: dict[Path, int] = field(default_factory=dict)
+    """The mtime of each directory."""
 
     def covers(self, path: Path) -> bool:
         """Return whether the scan covered ``path``, so that not finding it proves its absence."""
@@ -107,11 +104,9 @@ def _list(directory: Path, walk: Walk) -> Iterator[Path]:
     try:
         status = directory.stat()
         walk.inodes[directory] = status.st_dev, status.st_ino
-        walk.modified_ns = max(walk.modified_ns, status.st_mtime_ns)
+        walk.modified_ns[directory] = status.st_mtime_ns
         with os.scandir(directory) as entries:
             visible = [entry for entry in entries if not entry.name.startswith(".")]
-        if not visible:
-            walk.empty.append(directory)
         for entry in visible:
             path = directory / entry.name
             if entry.is_dir(follow_symlinks=False):
@@ -144,4 +139,3 @@ def _stat(path: Path, walk: Walk) -> None:
     else:
         if signature is not None:
             walk.found[path] = signature
-            walk.modified_ns = max(walk.modified_ns, signature.changed_ns)

@@ -9,11 +9,13 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 
 import structlog
 
 from clusters.clock import Clock, give_way
 from clusters.defects import fatal
+from clusters.folder.cluster import DirectoryCluster
 from clusters.model import ServiceKey
 from crdt import Change
 from replicator.agent.leader.election import Leadership
@@ -21,6 +23,7 @@ from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
 from replicator.agent.startup_gates import StartupGates
+from replicator.agent.storage.former_run import remember_subdirectories
 from replicator.agent.storage.journal import Journal
 from replicator.agent.storage.recorder import Recorder
 from replicator.agent.views.remote_query import Answering, RemoteQueries
@@ -85,6 +88,8 @@ class Agent:
             clock,
             timed=metrics.journal_commit_seconds.labels("remote").observe,
         )
+        if isinstance(local.source, DirectoryCluster):
+            local.source.record_subdirectories(partial(remember_subdirectories, self.recorder))
         self.links = Links(replica, self.recorder, clock, rng, self.perform, expected())
         self.remote_queries = RemoteQueries(replica.sessions, self.links.wake, answering)
         inherited = leadership is not None and (leadership.elector.number or 0) > 1

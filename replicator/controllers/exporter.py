@@ -214,9 +214,7 @@ class Exporter:
                     self.kept.release(key)
                     self.reconcile(key)
                 is_repaired = not (health.damaged or health.partial_services)
-                # Without an error, the changes come from a repaired source that is still loading.
-                has_error = any(resource.error for resource in health.resources)
-                is_edited = has_error and self.changes > changes_at_start
+                is_edited = self.changes > changes_at_start and not health.is_recovering
                 if self._awaits_repair and (is_repaired or is_edited):
                     self._awaits_repair = False
                     self._on_change()

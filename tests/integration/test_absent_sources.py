@@ -359,7 +359,8 @@ async def test_an_edit_is_published_beside_a_damaged_file_without_a_journal(agen
     assert "publishes no changes" not in (await doctor(agents))[1]
 
 
-async def test_loading_a_remounted_source_is_not_an_edit(agents, source, monkeypatch):
+@pytest.mark.parametrize("has_stray", [False, True])
+async def test_loading_a_remounted_source_is_not_an_edit(agents, source, monkeypatch, has_stray):
     load = Folder._load
 
     async def load_slowly(folder, path, file):
@@ -368,6 +369,8 @@ async def test_loading_a_remounted_source_is_not_an_edit(agents, source, monkeyp
 
     keep_uid_in_target(agents)
     two_slices(source)
+    if has_stray:
+        (source / "kustomization.yaml").write_text(STRAY)
     await agents.settle()
     await happen(agents, "stopped without journal", lambda: unmount(source))
     await stays(agents, ONE, TWO, seconds=15)
@@ -404,6 +407,84 @@ async def test_an_empty_subdirectory_hides_no_edit_that_has_an_old_date(agents, 
     await agents.settle()
     await happen(agents, "stopped", copy_with_dates)
     await becomes(agents, ONE)
+
+
+@pytest.mark.parametrize(
+    ("rollback", "added"),
+    [
+        ("relinked", "two.yaml"),
+        ("relinked", "team/two.yaml"),
+        ("renamed parent", "two.yaml"),
+        ("renamed parent", "team/two.yaml"),
+        ("synced", "two.yaml"),
+        ("synced", "team/two.yaml"),
+    ],
+)
+async def test_an_empty_subdirectory_hides_no_rollback_to_an_older_tree(
+    agents, source, rollback, added
+):
+    old = agents.folder / "v1/source"
+    new = agents.folder / "v2/source"
+    for tree in (old, new):
+        (tree / "team").mkdir(parents=True)
+        (tree / ".replicator-uid").write_text("00000000-0000-4000-8000-000000000001")
+        (tree / "one.yaml").write_text(manifest(ONE, name="one"))
+    (new / added).write_text(manifest(TWO, name="two"))
+    source.rmdir()
+    source.symlink_to(new)
+
+    def roll_back():
+        if rollback == "relinked":
+            source.unlink()
+            source.symlink_to(old)
+        elif rollback == "renamed parent":
+            new.parent.rename(agents.folder / "rejected")
+            old.parent.rename(new.parent)
+        else:  # As rsync --archive --delete does.
+            (new / added).unlink()
+        for directory in (source, source / "team"):
+            os.utime(directory, LONG_AGO)
+
+    await agents.settle()
+    assert at_peer(agents) == [ONE, TWO]
+    await happen(agents, "stopped", roll_back)
+    await becomes(agents, ONE)
+    assert "not mounted" not in (await doctor(agents))[1]
+
+
+@pytest.mark.parametrize(("age_seconds", "published"), [(60, [ONE, TWO]), (-60, [ONE])])
+async def test_a_replaced_subdirectory_is_unmounted_only_if_it_predates_the_restart(
+    agents, source, age_seconds, published
+):
+    def replace_and_edit():
+        now_ns = agents.clocks["fjord"].wall_ns()  # The file system's clock is not virtual.
+        created_ns = now_ns - age_seconds * 10**9
+        unmount(source / "team")
+        os.utime(source / "team", ns=(created_ns, created_ns))
+        os.utime(source, ns=(now_ns + 10**9, now_ns + 10**9))
+
+    agents.export("fjord", ONE)
+    (source / "team/prod").mkdir(parents=True)
+    (source / "team/prod/pay.yaml").write_text(manifest(TWO, name="pay", service="pay"))
+    await agents.settle()
+    await happen(agents, "stopped", replace_and_edit)
+    await becomes(agents, *published)
+    await stays(agents, *published)
+    await happen(agents, "stopped", lambda: None)
+    await stays(agents, *published)
+
+
+async def test_removing_the_mount_point_of_an_unmounted_source_withdraws_nothing(agents, source):
+    keep_uid_in_target(agents)
+    agents.export("fjord", ONE)
+    await agents.settle()
+    await happen(agents, "stopped", lambda: unmount(source))
+    await stays(agents, ONE, seconds=10)
+    source.rmdir()
+    await stays(agents, ONE)
+    remount(source)
+    agents.export("fjord", TWO)
+    await becomes(agents, TWO)
 
 
 @RESTARTS

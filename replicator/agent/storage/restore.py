@@ -13,14 +13,13 @@ from clusters.base import Cluster
 from clusters.clock import Clock
 from clusters.errors import ClusterUnavailableError
 from clusters.folder.cluster import DirectoryCluster
-from clusters.folder.vacancies import FormerRun
 from crdt import Origin, OriginSet, StampClock, pack
 from replicator import __version__
+from replicator.agent.storage.former_run import former_run
 from replicator.agent.storage.journal import Journal, OwnState, RemoteState
 from replicator.config import Config
 from replicator.errors import JournalError, ProtocolError
 from replicator.origins import compat
-from replicator.origins.elements import place_of
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.protocol.codec import decode_record
@@ -64,7 +63,7 @@ async def restore(
         own, stored, empty = await _restore(journal, config.cluster, credentials.signer(), term)
         own.quota = config.limits.quota
         if isinstance(source, DirectoryCluster):
-            source.continue_from(await _former_run(journal, own))
+            source.continue_from(await former_run(journal, own))
         me = Self(
             clusterset=config.clusterset,
             cluster=config.cluster,
@@ -79,17 +78,6 @@ async def restore(
         await journal.close()
         raise
     return Restored(journal, replica, empty)
-
-
-async def _former_run(journal: Journal, own: OwnOrigin) -> FormerRun:
-    uid = (await journal.recall("uid") or b"").decode()
-    if own.head is None:
-        return FormerRun(uid)
-    addresses = {
-        key: {address for _, _, address in map(place_of, own.stated(key)) if address}
-        for key in own.stated_services
-    }
-    return FormerRun(uid, own.head.issued_at, addresses)
 
 
 async def uid_of(source: Cluster, journal: Journal) -> str:
