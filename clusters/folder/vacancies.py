@@ -22,7 +22,8 @@ class Subdirectory(NamedTuple):
     """Identifies a subdirectory across restarts, which can change device numbers."""
 
     inode: int
-    parent_inode: int
+    parent: tuple[int, int]
+    """The parent directory's file system ID and inode."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +49,8 @@ class Vacancies:
         self._awaits_root = False
         """Whether the root probably had files before the agent started, and has none since."""
         self._published_ns = 0
+        self._mount_points: set[Path] = set()
+        """The subdirectories that the last scan took for bare mount points."""
         self.subdirectories: Mapping[Path, Subdirectory] = {}
         """The subdirectories that have manifests or are vacant, for the journal."""
 
@@ -75,7 +78,8 @@ class Vacancies:
         emptied = _directories_of(known_files) - occupied
         vacant = {path for path in emptied if self._is_replaced(path, walk)}
         expected = (self.subdirectories.keys() & walk.inodes.keys()) - occupied - {self._root}
-        vacant |= {path for path in expected if self._is_uncovered_mount_point(path, walk)}
+        self._mount_points = {path for path in expected if self._is_mount_point(path, walk)}
+        vacant |= self._mount_points
         if self._awaits_root or (lost_uid and self._root in emptied):
             vacant.add(self._root)
         unchanged = {
@@ -91,23 +95,25 @@ class Vacancies:
         return {directory: self._error(directory) for directory in outermost}
 
     def _note_subdirectories(self, walk: Walk, occupied: set[Path], vacant: set[Path]) -> None:
+        unknown = vacant | walk.unreadable.keys()
         missed = {
             directory: known
             for directory, known in self.subdirectories.items()
-            if not vacant.isdisjoint((directory, *directory.parents))
+            if not unknown.isdisjoint((directory, *directory.parents))
         }
         present = (occupied & walk.inodes.keys()) - {self._root}
         self.subdirectories = missed | {path: _subdirectory(path, walk) for path in present}
 
-    def _is_uncovered_mount_point(self, directory: Path, walk: Walk) -> bool:
+    def _is_mount_point(self, directory: Path, walk: Walk) -> bool:
         """Whether an old directory has taken the place of ``directory`` alone.
 
         A tool that deletes the last file and creates the directory again leaves a recent one.
         """
         known = self.subdirectories[directory]
         current = _subdirectory(directory, walk)
-        is_replaced = current.inode != known.inode and current.parent_inode == known.parent_inode
-        return is_replaced and walk.modified_ns[directory] < self._published_ns
+        is_replaced = current.inode != known.inode and current.parent == known.parent
+        is_old = walk.modified_ns[directory] < self._published_ns
+        return is_replaced and (is_old or directory in self._mount_points)
 
     def _is_replaced(self, directory: Path, walk: Walk) -> bool:
         """Whether another directory or a link has taken the place of ``directory`` alone."""
@@ -140,5 +146,5 @@ def _directories_of(paths: Iterable[Path]) -> set[Path]:
 
 def _subdirectory(directory: Path, walk: Walk) -> Subdirectory:
     _, inode = walk.inodes[directory]
-    _, parent_inode = walk.inodes[directory.parent]
-    return Subdirectory(inode, parent_inode)
+    parent_device, parent_inode = walk.inodes[directory.parent]
+    return Subdirectory(inode, (walk.file_systems[parent_device], parent_inode))

@@ -43,7 +43,9 @@ class Walk:
     inodes: dict[Path, Inode] = field(default_factory=dict)
     """The inode of each directory."""
     modified_ns: dict[Path, int] = field(default_factory=dict)
-    """The mtime of each directory."""
+    """The later of each directory's mtime and ctime. A copy can keep the mtime."""
+    file_systems: dict[int, int] = field(default_factory=dict)
+    """The ID of each device's file system, which unlike the device number outlasts a reboot."""
 
     def covers(self, path: Path) -> bool:
         """Return whether the scan covered ``path``, so that not finding it proves its absence."""
@@ -104,7 +106,9 @@ def _list(directory: Path, walk: Walk) -> Iterator[Path]:
     try:
         status = directory.stat()
         walk.inodes[directory] = status.st_dev, status.st_ino
-        walk.modified_ns[directory] = status.st_mtime_ns
+        walk.modified_ns[directory] = max(status.st_mtime_ns, status.st_ctime_ns)
+        if status.st_dev not in walk.file_systems:
+            walk.file_systems[status.st_dev] = _file_system_of(directory)
         with os.scandir(directory) as entries:
             visible = [entry for entry in entries if not entry.name.startswith(".")]
         for entry in visible:
@@ -119,6 +123,13 @@ def _list(directory: Path, walk: Walk) -> Iterator[Path]:
         if not is_absent(error):
             text = f"cannot list {directory}: {error.strerror}; give the agent read permission"
             walk.unreadable[directory] = text
+
+
+def _file_system_of(directory: Path) -> int:
+    try:
+        return os.statvfs(directory).f_fsid
+    except OSError:  # A FUSE file system need not support the call.
+        return 0
 
 
 def _resembles_manifest(path: Path) -> bool:

@@ -3,6 +3,10 @@
 import asyncio
 import os
 import shutil
+import time
+from errno import ENOTCONN
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import yaml
@@ -72,6 +76,17 @@ def unmount(directory):
     directory.rename(directory.with_name(".volume"))
     directory.mkdir()
     os.utime(directory, LONG_AGO)
+
+
+def predate_file_operations(agents):
+    """Advance fjord's clock, because a real unmount sets no ctime and its imitation does."""
+    agents.clocks["fjord"].began_ns += 600 * 10**9
+
+
+def team_with_manifest(agents, source):
+    agents.export("fjord", ONE)
+    (source / "team/prod").mkdir(parents=True)
+    (source / "team/prod/pay.yaml").write_text(manifest(TWO, name="pay", service="pay"))
 
 
 def remount(directory):
@@ -203,6 +218,7 @@ async def test_an_outdated_journal_does_not_stand_in_for_an_invalid_file(agents,
 
 @pytest.mark.parametrize("when", ["running", "stopped"])
 async def test_an_unmounted_subdirectory_stays_published_until_it_is_removed(agents, source, when):
+    predate_file_operations(agents)
     agents.export("fjord", ONE)
     (source / "team").mkdir()
     (source / "team/pay.yaml").write_text(manifest(TWO, name="pay", service="pay"))
@@ -463,15 +479,89 @@ async def test_a_replaced_subdirectory_is_unmounted_only_if_it_predates_the_rest
         os.utime(source / "team", ns=(created_ns, created_ns))
         os.utime(source, ns=(now_ns + 10**9, now_ns + 10**9))
 
-    agents.export("fjord", ONE)
-    (source / "team/prod").mkdir(parents=True)
-    (source / "team/prod/pay.yaml").write_text(manifest(TWO, name="pay", service="pay"))
+    predate_file_operations(agents)
+    team_with_manifest(agents, source)
     await agents.settle()
     await happen(agents, "stopped", replace_and_edit)
     await becomes(agents, *published)
     await stays(agents, *published)
     await happen(agents, "stopped", lambda: None)
     await stays(agents, *published)
+
+
+async def test_an_unpacked_subdirectory_with_an_old_date_is_not_unmounted(
+    agents, source, monkeypatch
+):
+    def unpack():
+        time.sleep(0.05)  # The file system's clock advances in ticks.
+        unmount(source / "team")
+
+    monkeypatch.setattr(agents.clocks["fjord"], "wall_ns", time.time_ns)
+    team_with_manifest(agents, source)
+    await agents.settle()
+    await happen(agents, "stopped", unpack)
+    await becomes(agents, ONE)
+
+
+async def test_a_subdirectory_of_another_volume_is_not_unmounted(agents, source, monkeypatch):
+    def swap_volume():
+        unmount(source / "team")
+        monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_fsid=12345))
+
+    predate_file_operations(agents)
+    team_with_manifest(agents, source)
+    await agents.settle()
+    await happen(agents, "stopped", swap_volume)
+    await becomes(agents, ONE)
+
+
+@pytest.mark.parametrize(("release", "published"), [("1.13.0", [ONE]), ("1.14.0", [ONE, TWO])])
+async def test_recorded_subdirectories_count_only_after_a_release_that_updates_them(
+    agents, source, monkeypatch, release, published
+):
+    predate_file_operations(agents)
+    team_with_manifest(agents, source)
+    with monkeypatch.context() as patch:
+        patch.setattr("replicator.agent.local_cluster.__version__", release)
+        await agents.settle()
+    await happen(agents, "stopped", lambda: unmount(source / "team"))
+    await becomes(agents, *published)
+    await happen(agents, "stopped", lambda: None)
+    await stays(agents, *published)
+    assert ("not mounted" in (await doctor(agents))[1]) == (TWO in published)
+
+
+async def test_a_subdirectory_that_failed_before_its_unmount_stays_published(
+    agents, source, monkeypatch
+):
+    stat = Path.stat
+
+    def stat_on_dead_mount(path, **options):
+        if path == source / "team":
+            raise OSError(ENOTCONN, os.strerror(ENOTCONN))
+        return stat(path, **options)
+
+    predate_file_operations(agents)
+    team_with_manifest(agents, source)
+    await agents.settle()
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "stat", stat_on_dead_mount)
+        await stays(agents, ONE, TWO)
+        await agents.stop("fjord")
+    unmount(source / "team")
+    await agents.start_stopped()
+    await stays(agents, ONE, TWO)
+
+
+async def test_touching_the_mount_point_of_a_subdirectory_withdraws_nothing(agents, source):
+    predate_file_operations(agents)
+    team_with_manifest(agents, source)
+    await agents.settle()
+    await happen(agents, "stopped", lambda: unmount(source / "team"))
+    await stays(agents, ONE, TWO, seconds=10)
+    now_ns = agents.clocks["fjord"].wall_ns()
+    os.utime(source / "team", ns=(now_ns, now_ns))
+    await stays(agents, ONE, TWO)
 
 
 async def test_removing_the_mount_point_of_an_unmounted_source_withdraws_nothing(agents, source):

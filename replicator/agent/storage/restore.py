@@ -63,7 +63,7 @@ async def restore(
         own, stored, empty = await _restore(journal, config.cluster, credentials.signer(), term)
         own.quota = config.limits.quota
         if isinstance(source, DirectoryCluster):
-            source.continue_from(await former_run(journal, own))
+            source.continue_from(await former_run(journal, own, config.cluster))
         me = Self(
             clusterset=config.clusterset,
             cluster=config.cluster,
