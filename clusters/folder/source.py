@@ -107,7 +107,7 @@ class Folder:
         """The content of the directory's UID file, if any, used to restore it after deletion."""
         self.former = FormerRun()
         """What the agent's last run knew, with the UID of this run."""
-        self.vacancies = Vacancies(root)
+        self.vacancies = Vacancies(root, clock.wall_ns())
         self.record_subdirectories: Callable[[Mapping[Path, Subdirectory]], None] = lambda _: None
         """Receives the subdirectories that the next run should expect, after each full scan."""
         self.file_errors = 0

@@ -42,8 +42,9 @@ class FormerRun:
 class Vacancies:
     """The directories below one root whose files are missing, although nobody deleted them."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, started_ns: int) -> None:
         self._root = root
+        self._started_ns = started_ns
         self._inodes: dict[Path, Inode] = {}
         """Each directory's inode at the last scan that did not find it vacant."""
         self._awaits_root = False
@@ -121,6 +122,8 @@ class Vacancies:
             return False
         if directory == self._root:
             return True
+        if directory in walk.nonempty and walk.modified_ns[directory] > self._started_ns:
+            return False  # A deployment has created it again, with other files.
         parent = directory.parent
         is_in_same_tree = self._inodes.get(parent) == walk.inodes.get(parent)
         return is_in_same_tree and (directory in walk.inodes or os.path.islink(directory))  # noqa: PTH114 - never raises

@@ -1,7 +1,7 @@
 """Scans a directory tree for manifest files and their signatures.
 
-Hidden entries and symlinks to directories are skipped. Paths with permission or I/O errors, and
-links to missing files, are distinguished from missing paths.
+Hidden entries, ``lost+found`` and symlinks to directories are skipped. Paths with permission or I/O
+errors, and links to missing files, are distinguished from missing paths.
 """
 
 from __future__ import annotations
@@ -45,7 +45,9 @@ class Walk:
     modified_ns: dict[Path, int] = field(default_factory=dict)
     """The later of each directory's mtime and ctime. A copy can keep the mtime."""
     file_systems: dict[int, int] = field(default_factory=dict)
-    """The ID of each device's file system, which unlike the device number outlasts a reboot."""
+    """The ID of each device's file system. On most, it outlasts a change of the device number."""
+    nonempty: set[Path] = field(default_factory=set)
+    """The directories that have any entry, even a hidden one."""
 
     def covers(self, path: Path) -> bool:
         """Return whether the scan covered ``path``, so that not finding it proves its absence."""
@@ -95,10 +97,15 @@ def stat_files(paths: Iterable[Path], top: Path) -> Walk:
     """Stat only ``paths``, applying the same filters as :func:`walk_below`."""
     walk = Walk(top)
     for path in paths:
-        hidden = any(part.startswith(".") for part in path.parts[len(top.parts) :])
+        hidden = any(map(_is_hidden, path.parts[len(top.parts) :]))
         if is_below(path, top) and counts(path) and not hidden:
             _stat(path, walk)
     return walk
+
+
+def _is_hidden(name: str) -> bool:
+    """Whether to skip an entry. Every ext4 volume has a ``lost+found`` that only root can list."""
+    return name.startswith(".") or name == "lost+found"
 
 
 def _list(directory: Path, walk: Walk) -> Iterator[Path]:
@@ -109,8 +116,11 @@ def _list(directory: Path, walk: Walk) -> Iterator[Path]:
         walk.modified_ns[directory] = max(status.st_mtime_ns, status.st_ctime_ns)
         if status.st_dev not in walk.file_systems:
             walk.file_systems[status.st_dev] = _file_system_of(directory)
-        with os.scandir(directory) as entries:
-            visible = [entry for entry in entries if not entry.name.startswith(".")]
+        with os.scandir(directory) as listing:
+            entries = list(listing)
+        if entries:
+            walk.nonempty.add(directory)
+        visible = [entry for entry in entries if not _is_hidden(entry.name)]
         for entry in visible:
             path = directory / entry.name
             if entry.is_dir(follow_symlinks=False):

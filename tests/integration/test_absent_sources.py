@@ -4,7 +4,7 @@ import asyncio
 import os
 import shutil
 import time
-from errno import ENOTCONN
+from errno import EACCES, ENOTCONN
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -233,6 +233,44 @@ async def test_an_unmounted_subdirectory_stays_published_until_it_is_removed(age
     assert "remove it if it is empty on purpose" in (await doctor(agents))[1]
     (source / "team").rmdir()
     await becomes(agents, ONE)
+
+
+@pytest.mark.parametrize("other_file", ["README.md", ".gitkeep"])
+@pytest.mark.parametrize(("started_ago", "published"), [(600, [ONE]), (-600, [ONE, TWO])])
+async def test_a_replacement_with_other_files_is_unmounted_only_if_it_predates_the_start(
+    agents, source, other_file, started_ago, published
+):
+    agents.clocks["fjord"].began_ns -= started_ago * 10**9  # The file system's clock is real.
+    team_with_manifest(agents, source)
+    await agents.settle()
+    unmount(source / "team")
+    (source / "team" / other_file).touch()
+    await becomes(agents, *published)
+    await stays(agents, *published)
+    await happen(agents, "stopped", lambda: None)
+    await stays(agents, *published)
+
+
+@RESTARTS
+@pytest.mark.parametrize(("name", "published"), [("lost+found", [ONE]), ("team", [ONE, TWO])])
+async def test_an_unreadable_subdirectory_keeps_addresses_unless_it_is_lost_and_found(
+    agents, source, monkeypatch, when, name, published
+):
+    scandir = os.scandir
+
+    def scan_as_plain_user(path):
+        if path == source / name:
+            raise PermissionError(EACCES, os.strerror(EACCES))
+        return scandir(path)
+
+    (source / name).mkdir()
+    agents.export("fjord", ONE, TWO)
+    await agents.settle()
+    monkeypatch.setattr(os, "scandir", scan_as_plain_user)
+    await happen(agents, when, lambda: agents.export("fjord", ONE))
+    await becomes(agents, *published)
+    await stays(agents, *published)
+    assert (name in (await doctor(agents))[1]) == (TWO in published)
 
 
 async def test_a_subdirectory_that_is_replaced_by_a_link_stays_published(agents, source):
