@@ -57,7 +57,8 @@ def test_direct_connections_stay_while_another_service_uses_the_pod(with_node_ag
         try:
             words = "drain", "north", service, "--close-connections-after=0s", "--output=json"
             drained = site.local.replicator(*words, "--wait", "--timeout=20s", statuses=(1,))
-            [row] = json.loads(drained)["connections"]["east"]["items"]
+            row, *other_rows = json.loads(drained)["connections"]["east"]["items"]
+            assert other_rows == [], drained
             assert row["stay"] == "shared with stock/other: the route uses the endpoint"
             assert row["connections"] >= 2 * len(CLIENTS) - 2  # aiohttp may be reconnecting.
             assert not clients.closed()
