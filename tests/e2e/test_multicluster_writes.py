@@ -199,7 +199,8 @@ async def test_unmanaged_objects_with_the_imports_name_are_left_alone(
     # The agent only warns, at most once after each start.
     assert {(call.verb, call.resource, call.code) for call in asked} == {("create", "events", 201)}
     assert len(asked) <= 2
-    selector = {"fieldSelector": f"involvedObject.name={name}"}
+    # The API server's repair loop can write an Event about a Service that was just created.
+    selector = {"fieldSelector": f"involvedObject.name={name},source=crdt-replicator"}
     events = await west.get(f"/api/v1/namespaces/{NAMESPACE}/events", selector)
     assert {event["reason"] for event in events["items"]} == {"ImportOfAnotherController"}
 
