@@ -63,8 +63,10 @@ def hanging_file(path):
     try:
         yield
     finally:
-        path.unlink()
-        path.write_bytes(content)
+        # A reader that is late must find neither a missing nor an empty file.
+        restored = path.with_name(f".{path.name}.restored")
+        restored.write_bytes(content)
+        restored.replace(path)
         descriptor = os.open(pipe, os.O_RDWR)
         os.write(descriptor, content)
         os.close(descriptor)
