@@ -104,7 +104,7 @@ def test_the_guide_syncs_two_processes_with_only_the_standard_library(tmp_path):
     code, printed = re.findall(r"```\w+\n(.*?)```", page, re.DOTALL)
     (tmp_path / "sync.py").write_text(code)
     command, env = [sys.executable, "-S", tmp_path / "sync.py"], {"PYTHONPATH": str(ROOT)}
-    assert subprocess.check_output(command, env=env, text=True, timeout=120) == printed
+    assert subprocess.check_output(command, env=env, text=True) == printed
 
 
 def test_the_replica_of_the_guide_restarts_without_running_ahead_or_reusing_a_stamp(tmp_path):

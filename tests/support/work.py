@@ -1,9 +1,12 @@
-"""Measure the work of a block in function calls and memory, which do not depend on CPU load."""
+"""Measure or limit the work of a block in calls, memory and CPU time, which waiting cannot add."""
 
+import signal
 import sys
 import tracemalloc
 from contextlib import contextmanager
 from dataclasses import dataclass
+
+import pytest
 
 
 @dataclass
@@ -45,3 +48,22 @@ def counting_calls():
         yield lambda: calls
     finally:
         sys.setprofile(former)
+
+
+@contextmanager
+def cpu_limit(seconds):
+    """Fail a block, or a decorated test, once the process has spent ``seconds`` of CPU time in it.
+
+    Unlike a timeout, this limit does not count the time that other processes have the CPU.
+    """
+
+    def fail(_signal, _frame):
+        pytest.fail(f"the work took more than {seconds} s of CPU time")
+
+    former = signal.signal(signal.SIGPROF, fail)
+    signal.setitimer(signal.ITIMER_PROF, seconds)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        signal.signal(signal.SIGPROF, former)

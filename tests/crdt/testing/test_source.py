@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 import crdt.testing
 from crdt.testing import Budget, Crdt, Do, LawBroken, Schedule, check_laws, examine, operation
 from crdt.testing.render import detail
+from tests.support.work import cpu_limit
 
 Status = Enum("Status", ["OPEN", "DONE", "on hold", "class"])
 Level = IntEnum("Level", ["LOW", "HIGH"])
@@ -206,7 +207,7 @@ def test_a_report_leaves_an_argument_unchanged_whose_constructor_mutates_its_inp
     assert replayed(route).parts == route.parts == ["root", "x"]
 
 
-@pytest.mark.timeout(30)
+@cpu_limit(30)
 def test_the_replay_line_recreates_a_tree_whose_nodes_know_their_parent():
     root = Node()
     root.children += [Node(root), Node(root)]
@@ -214,7 +215,7 @@ def test_the_replay_line_recreates_a_tree_whose_nodes_know_their_parent():
     assert [child.parent is again for child in again.children] == [True, True]
 
 
-@pytest.mark.timeout(30)
+@cpu_limit(30)
 def test_the_replay_line_recreates_a_history_with_many_shared_ancestors():
     head = Commit([])
     for _ in range(30):
@@ -227,7 +228,7 @@ def test_the_replay_line_omits_a_hidden_default_whose_name_occurs_in_another_fie
     assert replayed(Query("key=1")) == Query("key=1")
 
 
-@pytest.mark.timeout(30)
+@cpu_limit(30)
 def test_the_replay_line_recreates_a_dataclass_with_a_very_long_word():
     assert replayed(Query("f" * 500_000)) == Query("f" * 500_000)
 
@@ -238,7 +239,7 @@ def test_the_replay_line_needs_no_import_for_the_class_of_a_hidden_field(monkeyp
     assert replayed(value).context == value.context
 
 
-@pytest.mark.timeout(30)
+@cpu_limit(30)
 def test_the_replay_line_recreates_a_hidden_field_with_many_shared_tuples():
     shared = ()
     for _ in range(40):
@@ -247,7 +248,7 @@ def test_the_replay_line_recreates_a_hidden_field_with_many_shared_tuples():
     assert left is right
 
 
-@pytest.mark.timeout(10)
+@cpu_limit(10)
 def test_the_replay_line_recreates_hidden_fields_that_share_dataclasses():
     head = Traced(0)
     for number in range(40):
