@@ -122,11 +122,22 @@ class Vacancies:
             return False
         if directory == self._root:
             return True
-        if directory in walk.nonempty and walk.modified_ns[directory] > self._started_ns:
-            return False  # A deployment has created it again, with other files.
+        if self._is_recreated(directory, walk):
+            return False
         parent = directory.parent
         is_in_same_tree = self._inodes.get(parent) == walk.inodes.get(parent)
         return is_in_same_tree and (directory in walk.inodes or os.path.islink(directory))  # noqa: PTH114 - never raises
+
+    def _is_recreated(self, directory: Path, walk: Walk) -> bool:
+        """Whether a deployment has created ``directory`` again, with other files.
+
+        A mount point can hold recent files too, but it is on another device than its volume.
+        """
+        if directory not in walk.nonempty:
+            return False
+        former_device, _ = self._inodes[directory]
+        device, _ = walk.inodes[directory]
+        return device == former_device and walk.modified_ns[directory] > self._started_ns
 
     def _error(self, directory: Path) -> str:
         if directory == self._root:

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 
 import pytest
 
@@ -34,6 +35,26 @@ async def test_an_unmounted_read_only_source_stays_published_until_it_is_accepte
             await clusters.start("east")
         (source / "empty.yaml").write_text("# Empty on purpose.\n")
         await eventually(lambda: not clusters.imported("west"), seconds=60)
+
+
+@isolated
+async def test_an_unmounted_subdirectory_with_a_recent_stray_file_stays_published(tmp_path):
+    async with Clusters(tmp_path, host="127.0.0.1") as clusters:
+        await clusters.start_linked()
+        team = tmp_path / "east/source/team"
+        team.mkdir()
+        (team / ".gitkeep").touch()
+        await output("mount", "-t", "tmpfs", "volume", team)
+        (team / "pay.yaml").write_text(manifest("10.1.0.9", name="pay", service="pay"))
+        await eventually(lambda: "10.1.0.9" in clusters.imported("west"))
+        await output("umount", "--lazy", team)
+        status, _ = await reported(EAST, "doctor", "remove it if it is empty on purpose")
+        (team / ".lock").touch()
+        clusters.export("east", "10.1.0.2")
+        await eventually(lambda: "10.1.0.2" in clusters.imported("west"))
+        assert (status, clusters.imported("west")) == (1, {"10.1.0.2", "10.1.0.9"})
+        shutil.rmtree(team)
+        await eventually(lambda: clusters.imported("west") == {"10.1.0.2"}, seconds=60)
 
 
 @isolated
