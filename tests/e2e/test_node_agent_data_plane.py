@@ -4,6 +4,7 @@ import asyncio
 import os
 import select
 import shutil
+import socket
 from contextlib import AsyncExitStack
 from functools import partial
 from types import SimpleNamespace
@@ -36,6 +37,7 @@ from testbed.waiting import eventually
 
 pytestmark = [pytest.mark.e2e, pytest.mark.kernel]
 
+HEALTH_ADDRESS = "127.0.0.1", 10256
 families = pytest.mark.parametrize("ips", [IPV4, IPV6], ids=["ipv4", "ipv6"])
 
 
@@ -57,6 +59,15 @@ def program(name):
     return shutil.which(name) or pytest.skip(f"{name} is not installed")
 
 
+def is_health_port_free():
+    """Whether the port can be bound. A killed kube-proxy's sockets can outlast its process."""
+    try:
+        socket.create_server(HEALTH_ADDRESS).close()
+    except OSError:
+        return False
+    return True
+
+
 async def serve_health(stack):
     """Answer on the health port, as both kube-proxy and Felix do."""
 
@@ -68,7 +79,8 @@ async def serve_health(stack):
     runner = web.AppRunner(app)
     await runner.setup()
     stack.push_async_callback(runner.cleanup)
-    await web.TCPSite(runner, "127.0.0.1", 10256).start()
+    await eventually(is_health_port_free)
+    await web.TCPSite(runner, *HEALTH_ADDRESS).start()
     return runner
 
 
