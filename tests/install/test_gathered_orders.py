@@ -20,6 +20,7 @@ NEVER_GATHERED = 32
 """The leader writes the orders of this many Services without waiting for others."""
 NEIGHBOURS = [*(f"early-{n}" for n in range(120)), *(f"next-{n}" for n in range(80))]
 """A namespace's Services fail over in the order of their names, so these surround the clients'."""
+ATTEMPTS = 3
 LABELS = {"labels": {"test": "neighbour"}}
 
 
@@ -80,12 +81,23 @@ def ordered_services(cluster, log):
         writes.append({order["service"] for order in orders})
 
 
-def test_connections_leave_a_dark_region_when_their_order_comes_in_a_later_batch(site, tmp_path):
+def fail_over(site, log):
+    """See the clients leave a dark north. Return how many Services had orders before theirs."""
     with (
         site.connected() as clients,
-        ordered_services(site.local, tmp_path / "orders") as writes,
+        ordered_services(site.local, log) as writes,
         outages.dark(site.north),
     ):
         clients.settle(site.spare)
     first = next(index for index, services in enumerate(writes) if SERVICE in services)
-    assert len(writes[first - 1]) > NEVER_GATHERED, "the clients' order was not gathered"
+    return len(writes[first - 1])
+
+
+def test_connections_leave_a_dark_region_when_their_order_comes_in_a_later_batch(site, tmp_path):
+    # Timing can put the clients' order into the first large batch. They must leave then too.
+    earlier_orders = []
+    for _ in range(ATTEMPTS):
+        earlier_orders.append(fail_over(site, tmp_path / "orders"))
+        if earlier_orders[-1] > NEVER_GATHERED:
+            break
+    assert max(earlier_orders) > NEVER_GATHERED, "the clients' order was never gathered"
