@@ -71,6 +71,10 @@ class ClusterHealth:
     is_recovering: bool = False
     """The source is :attr:`damaged` only until its repaired files are loaded."""
 
+    def may_hide(self, key: ServiceKey) -> bool:
+        """Whether a damaged or absent file that this agent has never read may define ``key``."""
+        return self.partial or key in self.partial_services
+
     @property
     def counters(self) -> dict[str, int]:
         """The totals by their key in the status JSON."""
