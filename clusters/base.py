@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Protocol
 
 from clusters.counters import Series
@@ -50,6 +51,21 @@ class ResourceHealth:
 
 
 @dataclass(frozen=True, slots=True)
+class Gaps:
+    """The parts of a source that have been damaged or absent since the agent started."""
+
+    services: frozenset[ServiceKey] = frozenset()
+    """The services that they defined, according to the journal."""
+    paths: tuple[Path, ...] = ()
+    """The files and directories that only a current journal can stand in for."""
+    is_unbounded: bool = False
+    """Whether they may define other services too."""
+
+    def __bool__(self) -> bool:
+        return bool(self.services or self.paths or self.is_unbounded)
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterHealth:
     """The health of a source or target, as shown by ``status``."""
 
@@ -58,22 +74,20 @@ class ClusterHealth:
     """Running totals since the cluster was opened."""
     failed_tasks: tuple[str, ...] = ()
     """The watch tasks that keep crashing, which makes ``/healthz`` return 500."""
-    partial: bool = False
-    """Part of the source has never been readable, so a missing service may still exist."""
+    gaps: Gaps = field(default_factory=Gaps)
     overdue: frozenset[str] = frozenset()
     """The custom resources that have never been listed, and for which the start did not wait."""
-    damaged: bool = False
-    """The :attr:`partial` content is more than stray files, so any service may lack addresses."""
-    partial_services: frozenset[ServiceKey] = frozenset()
-    """The services of which only some addresses have ever been readable."""
     is_new: bool = False
     """This process has created the cluster's UID, so no peer accepts it in place of another."""
-    is_recovering: bool = False
-    """The source is :attr:`damaged` only until its repaired files are loaded."""
+
+    @property
+    def partial(self) -> bool:
+        """Whether a missing service may be in a part of the source that was never readable."""
+        return self.gaps.is_unbounded or bool(self.gaps.services)
 
     def may_hide(self, key: ServiceKey) -> bool:
         """Whether a damaged or absent file that this agent has never read may define ``key``."""
-        return self.partial or key in self.partial_services
+        return self.gaps.is_unbounded or key in self.gaps.services
 
     @property
     def counters(self) -> dict[str, int]:

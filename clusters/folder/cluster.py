@@ -10,8 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable, Mapping
-from dataclasses import replace
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from clusters.base import ClusterHealth, KeySink, NamespaceSink, ResourceHealth, discard
@@ -20,8 +19,9 @@ from clusters.counters import Count, Series
 from clusters.errors import WriteError
 from clusters.folder.identity import UID_FILE, read_or_make_uid, read_uid
 from clusters.folder.own_files import OwnFiles
+from clusters.folder.record import FormerRun, SourceRecord
 from clusters.folder.source import Folder
-from clusters.folder.vacancies import FormerRun, Subdirectory
+from clusters.folder.vacancies import UNKNOWN_MOUNT
 from clusters.folder.walk import walk_below
 from clusters.model import LocalService, Manifest, ServiceKey, SliceChange
 from clusters.names import Reference
@@ -33,12 +33,18 @@ _WRITERS = min(32, (os.cpu_count() or 1) + 4)
 """Writes mostly wait for fsync, but serializing their YAML needs the CPU."""
 
 
-def _is_mount_point_only(source: Folder) -> bool:
-    """Whether a source that has lost its UID file has lost all manifests too."""
-    if not source.former.uid:
-        return False
-    walk = walk_below(source.root)
-    return source.root in walk.inodes and not walk.found
+def _has_no_manifests(root: Path) -> bool:
+    walk = walk_below(root)
+    return root in walk.directories and not walk.found
+
+
+def _replaced(inodes: Mapping[Path, int]) -> Iterator[Path]:
+    """Yield the directories that may no longer have these inodes."""
+    for directory, inode in inodes.items():
+        with contextlib.suppress(OSError):
+            if directory.stat().st_ino == inode:
+                continue
+        yield directory
 
 
 class DirectoryCluster:
@@ -63,6 +69,7 @@ class DirectoryCluster:
         self._shared = shared
         self._namespaces = namespaces
         self._is_new = False
+        self._former = FormerRun()
         kept = None if shared and source is not None else target
         self._directories = [directory for directory in (source, kept) if directory is not None]
         if not self._directories:
@@ -120,25 +127,24 @@ class DirectoryCluster:
 
     def continue_from(self, former: FormerRun) -> None:
         """Expect the source to be as the journal describes it. Call this before :meth:`uid`."""
+        self._former = former
         if self._source is not None:
-            self._source.former = former
-            self._source.vacancies.continue_from(former)
-            if any(map(self._namespaces.admits_service, former.services)):
-                self._source.vacancies.await_root()
+            self._source.continue_from(former)
+            self._source.cluster_uid = former.uid
 
-    def record_subdirectories(self, record: Callable[[Mapping[Path, Subdirectory]], None]) -> None:
-        """Call ``record`` whenever the journal's :attr:`FormerRun.subdirectories` are outdated."""
-        if (source := self._source) is None:
-            return
-        recorded = source.former.subdirectories
+    def record(self) -> SourceRecord:
+        """Return what the next run needs to know about the source."""
+        return SourceRecord() if self._source is None else self._source.record()
 
-        def record_changes(subdirectories: Mapping[Path, Subdirectory]) -> None:
-            nonlocal recorded
-            if subdirectories != recorded:
-                recorded = subdirectories
-                record(subdirectories)
+    def follow_record(self, changed: Callable[[], None]) -> None:
+        """Call ``changed`` whenever :meth:`record` has a new result."""
+        if self._source is not None:
+            self._source.record_changed = changed
 
-        source.record_subdirectories = record_changes
+    def confirm_record(self) -> None:
+        """Note that the journal given to :meth:`continue_from` has proved to be current."""
+        if self._source is not None:
+            self._source.gap_finder.confirm_record()
 
     async def uid(self) -> str:
         """Return the UID from the hidden UID file, creating the file on first use.
@@ -149,26 +155,36 @@ class DirectoryCluster:
         return await asyncio.to_thread(self._read_uid)
 
     def _read_uid(self) -> str:
-        if self._source is None:
+        source = self._source
+        former = self._former
+        if source is None:
             with contextlib.suppress(OSError):
                 self._files.root.mkdir(parents=True, exist_ok=True)
+        elif any(map(self._namespaces.admits_service, former.unattributed or ())):
+            self._expect_manifests(source, source.root, *_replaced(former.inodes))
         stored = read_uid(self._directories)
-        source = self._source
-        if source is not None and stored is None and _is_mount_point_only(source):
-            source.uid = source.former.uid
-            source.vacancies.await_root()
-            return source.uid
+        if source is not None and stored is None and former.uid and _has_no_manifests(source.root):
+            self._expect_manifests(source, source.root)
+            source.uid = former.uid
+            return former.uid
         uid = stored or read_or_make_uid(self._directories)
         if source is not None:
             self._is_new = stored is None
-            if stored is not None and source.former.published_ns is None:
-                source.vacancies.await_root()
-            source.former = replace(source.former, uid=uid)
+            source.cluster_uid = uid
+            if stored is not None and former.unattributed is None:
+                self._expect_manifests(source, source.root)
         for directory in (self._source, self._target):
             if directory is not None and os.path.lexists(directory.root / UID_FILE):
                 directory.uid = uid
                 break
         return uid
+
+    def _expect_manifests(self, source: Folder, *directories: Path) -> None:
+        """Take these directories for unmounted while they are empty, unless the journal knows."""
+        if not self._former.is_recorded:
+            inside = (path for path in directories if path.is_relative_to(source.root))
+            unknown = dict.fromkeys(inside, UNKNOWN_MOUNT)
+            source.vacancies.mounts = {**unknown, **source.vacancies.mounts}
 
     def services(self) -> frozenset[ServiceKey]:
         return frozenset() if self._source is None else self._source.catalog.services()
@@ -217,11 +233,8 @@ class DirectoryCluster:
         return ClusterHealth(
             tuple(resources),
             {Series(Count.FILE_ERRORS): source.file_errors},
-            partial=source.partial,
-            damaged=source.damaged,
-            partial_services=source.partial_services,
+            gaps=source.gap_finder.gaps,
             is_new=self._is_new,
-            is_recovering=source.is_recovering,
         )
 
     async def apply(self, change: SliceChange) -> None:

@@ -98,7 +98,7 @@ class OwnFiles:
             message = f"cannot read {path} to check whether the replicator manages it"
             raise WriteError(
                 message,
-                cure="give the agent read permission",
+                cure=contents.cure,
                 code="target_unwritable",
                 retryable=True,
             )

@@ -17,6 +17,7 @@ from clusters.folder.manifest_file import (
     Signature,
     counts,
     is_absent,
+    read_cure,
     read_manifests,
     signature_of,
 )
@@ -24,9 +25,6 @@ from clusters.names import Reference
 
 IGNORED_CURE = "use the extension .yaml, .yml or .json, and real directories instead of links"
 _LOOKALIKES = (".jsonl", ".ndjson", ".yam", *(f"{ending}.txt" for ending in ENDINGS))
-
-Inode = tuple[int, int]
-"""A device and an inode number."""
 
 
 @dataclass(slots=True)
@@ -40,14 +38,8 @@ class Walk:
     """The error for each directory that could not be listed, and for each dangling link."""
     ignored: list[str] = field(default_factory=list)
     """A warning for each path that is not read but was probably meant to be."""
-    inodes: dict[Path, Inode] = field(default_factory=dict)
-    """The inode of each directory."""
-    modified_ns: dict[Path, int] = field(default_factory=dict)
-    """The later of each directory's mtime and ctime. A copy can keep the mtime."""
-    file_systems: dict[int, int] = field(default_factory=dict)
-    """The ID of each device's file system. On most, it outlasts a change of the device number."""
-    nonempty: set[Path] = field(default_factory=set)
-    """The directories that have any entry, even a hidden one."""
+    directories: set[Path] = field(default_factory=set)
+    """The directories that were listed."""
 
     def covers(self, path: Path) -> bool:
         """Return whether the scan covered ``path``, so that not finding it proves its absence."""
@@ -111,15 +103,9 @@ def _is_hidden(name: str) -> bool:
 def _list(directory: Path, walk: Walk) -> Iterator[Path]:
     """Record the files of one directory and yield its subdirectories."""
     try:
-        status = directory.stat()
-        walk.inodes[directory] = status.st_dev, status.st_ino
-        walk.modified_ns[directory] = max(status.st_mtime_ns, status.st_ctime_ns)
-        if status.st_dev not in walk.file_systems:
-            walk.file_systems[status.st_dev] = _file_system_of(directory)
         with os.scandir(directory) as listing:
             entries = list(listing)
-        if entries:
-            walk.nonempty.add(directory)
+        walk.directories.add(directory)
         visible = [entry for entry in entries if not _is_hidden(entry.name)]
         for entry in visible:
             path = directory / entry.name
@@ -131,15 +117,11 @@ def _list(directory: Path, walk: Walk) -> Iterator[Path]:
                 walk.ignored.append(f"{str(path)!r} is not read")
     except OSError as error:
         if not is_absent(error):
-            text = f"cannot list {directory}: {error.strerror}; give the agent read permission"
-            walk.unreadable[directory] = text
+            walk.unreadable[directory] = listing_error(directory, error)
 
 
-def _file_system_of(directory: Path) -> int:
-    try:
-        return os.statvfs(directory).f_fsid
-    except OSError:  # A FUSE file system need not support the call.
-        return 0
+def listing_error(directory: Path, error: OSError) -> str:
+    return f"cannot list {directory}: {error.strerror}; {read_cure(error)}"
 
 
 def _resembles_manifest(path: Path) -> bool:

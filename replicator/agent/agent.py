@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Collection, Mapping
-from functools import partial
 
 import structlog
 
@@ -23,9 +22,9 @@ from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.publisher import Publisher
 from replicator.agent.startup_gates import StartupGates
-from replicator.agent.storage.former_run import remember_subdirectories
 from replicator.agent.storage.journal import Journal
 from replicator.agent.storage.recorder import Recorder
+from replicator.agent.storage.source_record import SourceRecorder
 from replicator.agent.views.remote_query import Answering, RemoteQueries
 from replicator.api.feed import Feed
 from replicator.metrics import Metrics
@@ -88,8 +87,6 @@ class Agent:
             clock,
             timed=metrics.journal_commit_seconds.labels("remote").observe,
         )
-        if isinstance(local.source, DirectoryCluster):
-            local.source.record_subdirectories(partial(remember_subdirectories, self.recorder))
         self.links = Links(replica, self.recorder, clock, rng, self.perform, expected())
         self.remote_queries = RemoteQueries(replica.sessions, self.links.wake, answering)
         inherited = leadership is not None and (leadership.elector.number or 0) > 1
@@ -105,6 +102,10 @@ class Agent:
             allowed=self._may_publish,
             timed=metrics.observe_batch,
         )
+        if isinstance(local.source, DirectoryCluster):
+            kept = local.exporter.kept
+            recorder = SourceRecorder(local.source, replica.own, kept, self.publisher.wake)
+            self.publisher.facts = recorder.facts
 
     @property
     def leads(self) -> bool:
@@ -113,7 +114,12 @@ class Agent:
 
     def _may_publish(self) -> bool:
         elected = self.leadership is None or self.leadership.may_publish(self.replica.own.epoch)
-        return self._local.exporter.synced.is_set() and elected and self.gates.may_publish()
+        return elected and not self.gates.awaits_source()
+
+    def _tell_unpublished_decisions(self) -> None:
+        """Send decisions directly while no head can carry them."""
+        if self.leads and self.gates.awaits_source():
+            self._loop.perform(self.replica.decisions.tell_unpublished())
 
     def _vouches(self) -> bool:
         """Whether peers may take what this agent has published for the cluster's current state."""
@@ -129,6 +135,7 @@ class Agent:
             self.replica.vouching = self._vouches()
             self.replica.serves_journal = self.gates.serves_journal()
             self._loop.tick(now, self._clock.wall_ns())
+            self._tell_unpublished_decisions()
             self._wake_workers()
             self._local.imports.review()
             self.agreement.tick(now)

@@ -329,9 +329,10 @@ class ImportPipeline:
         self.defects.review()
 
     def _release_unread(self) -> None:
-        if not self._source.health().partial:
-            self.write(self._unread)
-            self._unread = set()
+        health = self._source.health()
+        if released := {key for key in self._unread if not health.may_hide(key)}:
+            self._unread -= released
+            self.write(released)
 
     def _judge_canary(self) -> None:
         if self.shadow is not None and self.writer is not None:

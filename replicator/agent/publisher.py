@@ -8,13 +8,13 @@ succeeds, and the batch is sent only afterwards. It also waits while publishing 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import structlog
 
 from clusters.clock import Clock
 from clusters.threads import HANG_SECONDS
-from crdt import Change
+from crdt import Change, Head
 from replicator.agent.storage.database import hanging
 from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.errors import JournalError
@@ -49,6 +49,8 @@ class Publisher:
         self._announce = announce
         self._allowed = allowed
         self._timed = timed
+        self.facts: Callable[[Head], Mapping[str, bytes]] = lambda _: {}
+        """Returns the metadata values to commit with a head."""
         self._dirty = asyncio.Event()
         self.failing: JournalError | None = None
         """The current journal error, if writes are failing."""
@@ -102,6 +104,7 @@ class Publisher:
             head=encode_head(batch.head),
             entries=batch.entries,
             floor=batch.floor,
+            facts=self.facts(batch.head),
         )
         self._storing_since = self._clock.monotonic()
         while True:

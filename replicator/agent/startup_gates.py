@@ -19,8 +19,9 @@ FIRST_READ_SECONDS = 3.0
 """The longest that the journal is held back for the first read of the source."""
 _OTHER_PEERS_SECONDS = 3.0
 """How long after the start one peer's answer counts for all."""
-_ANY_PEER_SECONDS = 10.0
-"""How long after the start a journal is trusted without any answer."""
+_REPORT_SECONDS = 10.0
+"""How long after the start a wait becomes a problem."""
+_NAMED_PATHS = 3
 
 
 class StartupGates:
@@ -61,17 +62,20 @@ class StartupGates:
         )
         return self._serves_journal
 
-    def may_publish(self) -> bool:
-        """Whether a new head would take nothing from peers that the source may still have."""
+    def awaits_source(self) -> bool:
+        """Whether a new head could take something from peers that the source still has."""
+        return not (self._exporter.synced.is_set() and self._may_publish())
+
+    def _may_publish(self) -> bool:
         if not self._exporter.is_incomplete:
             return True
-        if self._replica.writers.was_overtaken:
-            return False
         own = self._replica.own
         has_sealed = own.head is not None and (
             self._first_head is None or own.head.version != self._first_head.version
         )
-        return has_sealed or (self._has_asked_peers() and not self._is_behind_a_peer())
+        if self._replica.writers.was_overtaken or (not has_sealed and self._is_behind_a_peer()):
+            self._exporter.is_journal_outdated = True
+        return not self._exporter.is_journal_outdated and (has_sealed or self._has_asked_peers())
 
     def _is_behind_a_peer(self) -> bool:
         """Whether a peer advertises a later state. A new term's epoch hides that from Writers."""
@@ -84,15 +88,20 @@ class StartupGates:
             return self._peers <= answered or self._age >= _OTHER_PEERS_SECONDS
         if self._first_head is None:
             return self._source.health().is_new
-        return not self._peers or self._age >= _ANY_PEER_SECONDS
+        # Silence proves nothing. The agent may lack descriptors for its links, as for its files.
+        return not (self._peers or self._replica.remotes)
 
     def problems(self) -> list[Problem]:
         """Report that nothing is published, unless the agent has only just started."""
-        if self._age < _ANY_PEER_SECONDS or self.may_publish():
+        if self._age < _REPORT_SECONDS or self._may_publish():
             return []
+        paths = self._source.health().gaps.paths
+        unread = ", ".join(repr(str(path)) for path in paths[:_NAMED_PATHS]) or "part of its source"
+        if len(paths) > _NAMED_PATHS:
+            unread += f" and {len(paths) - _NAMED_PATHS} more"
         message = (
-            "the agent publishes no changes, because it cannot read part of its source and its "
-            "journal may lack that part; peers keep the endpoints that they have"
+            f"the agent publishes no changes, because it cannot read {unread} and its journal "
+            "may lack that part; peers keep the endpoints that they have"
         )
         cure = "correct the source's other errors, which `replicator doctor` lists"
         return [Problem("source_error", message, cure)]

@@ -14,7 +14,7 @@ from typing import Protocol
 
 import structlog
 
-from clusters.base import Cluster, ClusterHealth
+from clusters.base import Cluster
 from clusters.clock import Clock, give_way
 from clusters.defects import Defects, Uncontained, fatal
 from clusters.errors import ClusterError
@@ -129,6 +129,8 @@ class Exporter:
         self.kept = KeptElements(own.origin)
         """What stays published from the journal while part of the source is unreadable."""
         self._awaits_repair = False
+        self.is_journal_outdated = False
+        """Set once a peer has shown a later state, whose removals the journal would undo."""
         self._unknown_exports = unknown_exports
         self._frozen: set[ServiceKey] = set()
         """The journal's services that stay as they are until the ServiceExports are listed."""
@@ -140,7 +142,7 @@ class Exporter:
     @property
     def is_incomplete(self) -> bool:
         """Whether publishing needs a current journal to stand in for part of the source."""
-        return self._awaits_repair or bool(self._frozen)
+        return bool(self._awaits_repair or self.kept or self._frozen)
 
     async def run(self) -> None:
         """Reconcile all services after the initial list, then follow changes until cancelled."""
@@ -187,17 +189,10 @@ class Exporter:
 
     def _keep_unread(self) -> None:
         """Keep the journal's elements that may be in a part of the source that is unreadable."""
-        health = self._cluster.health()
-        self._awaits_repair = health.damaged or bool(health.partial_services)
-        for key in self._unread_among(self._own.stated_services, health):
+        gaps = self._cluster.health().gaps
+        self._awaits_repair = bool(gaps.paths)
+        for key in self._own.stated_services & gaps.services:
             self.kept.add(key, self._own.stated(key))
-
-    def _unread_among(self, keys: set[ServiceKey], health: ClusterHealth) -> set[ServiceKey]:
-        """Return the services that may have elements in an unreadable part of the source."""
-        if health.damaged:
-            return keys
-        missing = keys - self._cluster.services() if health.partial else set()
-        return missing | (keys & health.partial_services)
 
     async def _keep_while_partial(self) -> None:
         """Follow changes, and reconcile ``kept`` as the rest of the source is read."""
@@ -205,19 +200,20 @@ class Exporter:
             _log.warning("services_kept", count=len(self.kept), first=str(min(self.kept)))
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow())
-            changes_at_start = self.changes
             while self.kept or self._awaits_repair:
                 await self._clock.sleep(_PARTIAL_SECONDS)
-                health = self._cluster.health()
-                kept = set(self.kept)
-                for key in sorted(kept - self._unread_among(kept, health)):
+                gaps = self._cluster.health().gaps
+                held = frozenset() if self.is_journal_outdated else gaps.services
+                for key in sorted(set(self.kept) - held):
                     self.kept.release(key)
                     self.reconcile(key)
-                is_repaired = not (health.damaged or health.partial_services)
-                is_edited = self.changes > changes_at_start and not health.is_recovering
-                if self._awaits_repair and (is_repaired or is_edited):
+                if self._awaits_repair and not gaps.paths:
+                    # Publishing may be waiting, and must not resume ahead of the queue.
+                    for key in sorted(self._cluster.services() | self._own.stated_services):
+                        await give_way()
+                        self.reconcile(key)
                     self._awaits_repair = False
-                    self._on_change()
+                self._on_change()
 
     async def _reconcile_all(self) -> None:
         began = self._clock.monotonic()

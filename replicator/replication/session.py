@@ -16,6 +16,7 @@ from dataclasses import dataclass
 
 from crdt import Origin
 from replicator.errors import ProtocolError
+from replicator.origins.decisions import Decision, Topic
 from replicator.origins.transfer import Cursor
 from replicator.protocol import messages as m
 from replicator.protocol.codec import MAJOR, MINOR, encode
@@ -71,6 +72,10 @@ class Session:
         """The last record sent for each origin since the peer's latest Want."""
         self.records: dict[Origin, m.Record] = {}
         """Records received from the peer, which are untrusted until they verify a head."""
+        self.decisions_sent: dict[Topic, Decision] = {}
+        """The decisions that were sent directly, because no head could carry them."""
+        self.decisions_heard: dict[Topic, Decision] = {}
+        """The winning decisions that the peer has sent directly."""
         self.clock = ClockFilter()
         self.heard_at = now
         self.beat_heard_at: float | None = None

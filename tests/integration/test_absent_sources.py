@@ -3,24 +3,36 @@
 import asyncio
 import os
 import shutil
-import time
 from errno import EACCES, ENOTCONN
+from itertools import product
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import yaml
 
 from clusters.folder.source import Folder
+from clusters.folder.walk import walk_below
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness, manifest
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.modes.history import service_of
+from tests.integration.source_accidents import (
+    DAMAGES,
+    ONE,
+    STRAY,
+    THREE,
+    TWO,
+    at_peer,
+    becomes,
+    doctor,
+    happen,
+    keep_uid_in_target,
+    stays,
+    two_slices,
+)
+from tests.support.volumes import Volumes
 
-ONE, TWO, THREE = "10.1.0.1", "10.1.0.2", "10.1.0.3"
 LONG_AGO = (1e9, 1e9)
-WHEN = pytest.mark.parametrize("when", ["running", "stopped", "stopped without journal"])
-RESTARTS = pytest.mark.parametrize("when", ["stopped", "stopped without journal"])
-STRAY = "resources: []\n"
+RESTARTS = pytest.mark.parametrize("when", ["stopped", "upgraded", "stopped without journal"])
 
 
 @pytest.fixture
@@ -35,81 +47,15 @@ def source(agents):
     return agents.folder / "fjord/source"
 
 
-def at_peer(agents):
-    """Return fjord's addresses in mesa's files."""
-    return sorted(agents.written("mesa").get("fjord", []))
-
-
-async def stays(agents, *addresses, seconds=45):
-    """Assert that the peer has these addresses throughout, beyond its guard against removals."""
-    for _ in range(seconds * 10):
-        assert at_peer(agents) == list(addresses)
-        await asyncio.sleep(0.1)
-
-
-async def becomes(agents, *addresses):
-    await agents.until(lambda: at_peer(agents) == list(addresses))
-
-
-async def doctor(agents):
-    result = await agents.command("doctor", "-o", "wide")
-    return result.status, " ".join(result.out.split())
-
-
-async def happen(agents, when, accident):
-    if when != "running":
-        await agents.stop("fjord")
-    if when == "stopped without journal":
-        shutil.rmtree(agents.folder / "fjord/state")
-    accident()
-    await agents.start_stopped()
-
-
-def keep_uid_in_target(agents):
-    """Store the UID where the agent of a read-only source does."""
-    target = agents.folder / "fjord/target"
-    target.mkdir()
-    (target / ".replicator-uid").write_text("00000000-0000-4000-8000-000000000001")
-
-
-def unmount(directory):
-    directory.rename(directory.with_name(".volume"))
-    directory.mkdir()
-    os.utime(directory, LONG_AGO)
-
-
-def predate_file_operations(agents):
-    """Advance fjord's clock, because a real unmount sets no ctime and its imitation does."""
-    agents.clocks["fjord"].began_ns += 600 * 10**9
+@pytest.fixture
+def volumes(folder, monkeypatch):
+    return Volumes(folder, monkeypatch)
 
 
 def team_with_manifest(agents, source):
     agents.export("fjord", ONE)
     (source / "team/prod").mkdir(parents=True)
     (source / "team/prod/pay.yaml").write_text(manifest(TWO, name="pay", service="pay"))
-
-
-def remount(directory):
-    directory.with_name(".volume").replace(directory)
-
-
-def two_slices(source):
-    (source / "cart.yaml").write_text(yaml.safe_dump(service_of("cart", {})))
-    (source / "one.yaml").write_text(manifest(ONE, name="one"))
-    (source / "two.yaml").write_text(manifest(TWO, name="two"))
-
-
-def dangle(path):
-    path.with_name(".link").symlink_to("..data/missing.yaml")
-    path.with_name(".link").replace(path)
-
-
-DAMAGES = {
-    "invalid": lambda path: path.write_text("kind: ["),
-    "truncated": lambda path: path.write_text(""),
-    "dangling": dangle,
-    "mistyped": lambda path: path.write_text(path.read_text().replace(TWO, "10.1.0.2222")),
-}
 
 
 @pytest.mark.parametrize(
@@ -120,17 +66,20 @@ DAMAGES = {
         (True, "stopped without journal"),
         (False, "running"),
         (False, "stopped"),
+        (True, "upgraded"),
+        (False, "upgraded"),
     ],
 )
 @pytest.mark.parametrize("ending", ["remounted", "accepted"])
 async def test_an_unmounted_source_stays_published_until_it_returns_or_is_accepted(
-    agents, source, is_read_only, when, ending
+    agents, source, volumes, is_read_only, when, ending
 ):
+    volumes.mount(source)
     if is_read_only:
         keep_uid_in_target(agents)
     agents.export("fjord", ONE)
     await agents.settle()
-    await happen(agents, when, lambda: unmount(source))
+    await happen(agents, when, lambda: volumes.unmount(source))
     await stays(agents, ONE)
     status, text = await doctor(agents)
     assert status == 1
@@ -138,7 +87,7 @@ async def test_an_unmounted_source_stays_published_until_it_returns_or_is_accept
     agents.export("mesa", "10.2.0.1")
     await agents.wait_written("fjord", "mesa", "10.2.0.1")
     if ending == "remounted":
-        remount(source)
+        volumes.mount(source)
         await stays(agents, ONE, seconds=10)
         agents.export("fjord", TWO)
         await becomes(agents, TWO)
@@ -149,16 +98,23 @@ async def test_an_unmounted_source_stays_published_until_it_returns_or_is_accept
     assert (await doctor(agents))[0] == 0
 
 
-async def test_a_mount_point_with_another_uid_is_not_an_emptied_source(agents, source):
+async def test_a_mount_point_with_another_uid_is_not_an_emptied_source(agents, source, volumes):
+    volumes.mount(source)
     agents.export("fjord", ONE)
     await agents.settle()
-    unmount(source)
+    volumes.unmount(source)
     (source / ".replicator-uid").write_text("00000000-0000-4000-8000-000000000002")
     await stays(agents, ONE)
 
 
-@WHEN
-@pytest.mark.parametrize("damage", DAMAGES)
+@pytest.mark.parametrize(
+    ("when", "damage"),
+    [
+        case
+        for case in product(["running", "stopped", "upgraded", "stopped without journal"], DAMAGES)
+        if case != ("stopped without journal", "truncated")
+    ],
+)
 async def test_a_damaged_slice_stays_published_until_its_file_is_deleted(
     agents, source, when, damage
 ):
@@ -216,39 +172,19 @@ async def test_an_outdated_journal_does_not_stand_in_for_an_invalid_file(agents,
     await stays(agents, ONE, THREE)
 
 
-@pytest.mark.parametrize("when", ["running", "stopped"])
-async def test_an_unmounted_subdirectory_stays_published_until_it_is_removed(agents, source, when):
-    predate_file_operations(agents)
+@pytest.mark.parametrize("when", ["running", "stopped", "upgraded"])
+async def test_an_unmounted_subdirectory_stays_published_until_it_is_removed(
+    agents, source, volumes, when
+):
     agents.export("fjord", ONE)
-    (source / "team").mkdir()
+    volumes.mount(source / "team")
     (source / "team/pay.yaml").write_text(manifest(TWO, name="pay", service="pay"))
     await agents.settle()
-
-    def accident():
-        unmount(source / "team")
-        os.utime(source, LONG_AGO)  # A real unmount modifies no directory.
-
-    await happen(agents, when, accident)
+    await happen(agents, when, lambda: volumes.unmount(source / "team"))
     await stays(agents, ONE, TWO)
-    assert "remove it if it is empty on purpose" in (await doctor(agents))[1]
+    assert "seems not to be mounted" in (await doctor(agents))[1]
     (source / "team").rmdir()
     await becomes(agents, ONE)
-
-
-@pytest.mark.parametrize("other_file", ["README.md", ".gitkeep"])
-@pytest.mark.parametrize(("started_ago", "published"), [(600, [ONE]), (-600, [ONE, TWO])])
-async def test_a_replacement_with_other_files_is_unmounted_only_if_it_predates_the_start(
-    agents, source, other_file, started_ago, published
-):
-    agents.clocks["fjord"].began_ns -= started_ago * 10**9  # The file system's clock is real.
-    team_with_manifest(agents, source)
-    await agents.settle()
-    unmount(source / "team")
-    (source / "team" / other_file).touch()
-    await becomes(agents, *published)
-    await stays(agents, *published)
-    await happen(agents, "stopped", lambda: None)
-    await stays(agents, *published)
 
 
 @RESTARTS
@@ -264,6 +200,7 @@ async def test_an_unreadable_subdirectory_keeps_addresses_unless_it_is_lost_and_
         return scandir(path)
 
     (source / name).mkdir()
+    (source / name / "two.yaml").write_text(manifest(TWO, name="two"))
     agents.export("fjord", ONE, TWO)
     await agents.settle()
     monkeypatch.setattr(os, "scandir", scan_as_plain_user)
@@ -271,17 +208,6 @@ async def test_an_unreadable_subdirectory_keeps_addresses_unless_it_is_lost_and_
     await becomes(agents, *published)
     await stays(agents, *published)
     assert (name in (await doctor(agents))[1]) == (TWO in published)
-
-
-async def test_a_subdirectory_that_is_replaced_by_a_link_stays_published(agents, source):
-    (source / "team").mkdir()
-    (source / "team/cart.yaml").write_text(manifest(ONE))
-    await agents.settle()
-    (source / "team").rename(agents.folder / "team")
-    (source / "team").symlink_to(agents.folder / "team")
-    await stays(agents, ONE)
-    (source / "team").unlink()
-    await becomes(agents)
 
 
 @pytest.mark.parametrize(
@@ -402,19 +328,25 @@ async def test_a_stray_file_keeps_no_address_of_a_deleted_invalid_file(agents, s
     await becomes(agents, ONE)
 
 
-@pytest.mark.parametrize("damage", DAMAGES)
-async def test_an_edit_is_published_beside_a_damaged_file_without_a_journal(agents, source, damage):
+@pytest.mark.parametrize("damage", ["invalid", "dangling", "mistyped"])
+async def test_without_a_journal_an_edit_waits_for_a_damaged_file(agents, source, damage):
     two_slices(source)
     await agents.settle()
     await happen(agents, "stopped without journal", lambda: DAMAGES[damage](source / "two.yaml"))
     await stays(agents, ONE, TWO, seconds=15)
     agents.export("fjord", THREE, name="one")
-    await becomes(agents, THREE)
+    await stays(agents, ONE, TWO)
+    assert f"cannot read '{source}/two.yaml' and its journal" in (await doctor(agents))[1]
+    agents.export("fjord", TWO, name="two")
+    await becomes(agents, TWO, THREE)
     assert "publishes no changes" not in (await doctor(agents))[1]
 
 
 @pytest.mark.parametrize("has_stray", [False, True])
-async def test_loading_a_remounted_source_is_not_an_edit(agents, source, monkeypatch, has_stray):
+async def test_loading_a_remounted_source_is_not_an_edit(
+    agents, source, volumes, monkeypatch, has_stray
+):
+    volumes.mount(source)
     load = Folder._load
 
     async def load_slowly(folder, path, file):
@@ -426,10 +358,10 @@ async def test_loading_a_remounted_source_is_not_an_edit(agents, source, monkeyp
     if has_stray:
         (source / "kustomization.yaml").write_text(STRAY)
     await agents.settle()
-    await happen(agents, "stopped without journal", lambda: unmount(source))
+    await happen(agents, "stopped without journal", lambda: volumes.unmount(source))
     await stays(agents, ONE, TWO, seconds=15)
     monkeypatch.setattr(Folder, "_load", load_slowly)
-    remount(source)
+    volumes.mount(source)
     await stays(agents, ONE, TWO)
 
 
@@ -506,71 +438,8 @@ async def test_an_empty_subdirectory_hides_no_rollback_to_an_older_tree(
     assert "not mounted" not in (await doctor(agents))[1]
 
 
-@pytest.mark.parametrize(("age_seconds", "published"), [(60, [ONE, TWO]), (-60, [ONE])])
-async def test_a_replaced_subdirectory_is_unmounted_only_if_it_predates_the_restart(
-    agents, source, age_seconds, published
-):
-    def replace_and_edit():
-        now_ns = agents.clocks["fjord"].wall_ns()  # The file system's clock is not virtual.
-        created_ns = now_ns - age_seconds * 10**9
-        unmount(source / "team")
-        os.utime(source / "team", ns=(created_ns, created_ns))
-        os.utime(source, ns=(now_ns + 10**9, now_ns + 10**9))
-
-    predate_file_operations(agents)
-    team_with_manifest(agents, source)
-    await agents.settle()
-    await happen(agents, "stopped", replace_and_edit)
-    await becomes(agents, *published)
-    await stays(agents, *published)
-    await happen(agents, "stopped", lambda: None)
-    await stays(agents, *published)
-
-
-async def test_an_unpacked_subdirectory_with_an_old_date_is_not_unmounted(
-    agents, source, monkeypatch
-):
-    def unpack():
-        time.sleep(0.05)  # The file system's clock advances in ticks.
-        unmount(source / "team")
-
-    monkeypatch.setattr(agents.clocks["fjord"], "wall_ns", time.time_ns)
-    team_with_manifest(agents, source)
-    await agents.settle()
-    await happen(agents, "stopped", unpack)
-    await becomes(agents, ONE)
-
-
-async def test_a_subdirectory_of_another_volume_is_not_unmounted(agents, source, monkeypatch):
-    def swap_volume():
-        unmount(source / "team")
-        monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_fsid=12345))
-
-    predate_file_operations(agents)
-    team_with_manifest(agents, source)
-    await agents.settle()
-    await happen(agents, "stopped", swap_volume)
-    await becomes(agents, ONE)
-
-
-@pytest.mark.parametrize(("release", "published"), [("1.13.0", [ONE]), ("1.14.0", [ONE, TWO])])
-async def test_recorded_subdirectories_count_only_after_a_release_that_updates_them(
-    agents, source, monkeypatch, release, published
-):
-    predate_file_operations(agents)
-    team_with_manifest(agents, source)
-    with monkeypatch.context() as patch:
-        patch.setattr("replicator.agent.local_cluster.__version__", release)
-        await agents.settle()
-    await happen(agents, "stopped", lambda: unmount(source / "team"))
-    await becomes(agents, *published)
-    await happen(agents, "stopped", lambda: None)
-    await stays(agents, *published)
-    assert ("not mounted" in (await doctor(agents))[1]) == (TWO in published)
-
-
 async def test_a_subdirectory_that_failed_before_its_unmount_stays_published(
-    agents, source, monkeypatch
+    agents, source, volumes, monkeypatch
 ):
     stat = Path.stat
 
@@ -579,38 +448,43 @@ async def test_a_subdirectory_that_failed_before_its_unmount_stays_published(
             raise OSError(ENOTCONN, os.strerror(ENOTCONN))
         return stat(path, **options)
 
-    predate_file_operations(agents)
+    volumes.mount(source / "team")
     team_with_manifest(agents, source)
     await agents.settle()
     with monkeypatch.context() as patch:
         patch.setattr(Path, "stat", stat_on_dead_mount)
         await stays(agents, ONE, TWO)
         await agents.stop("fjord")
-    unmount(source / "team")
+    volumes.unmount(source / "team")
     await agents.start_stopped()
     await stays(agents, ONE, TWO)
 
 
-async def test_touching_the_mount_point_of_a_subdirectory_withdraws_nothing(agents, source):
-    predate_file_operations(agents)
+async def test_touching_the_mount_point_of_a_subdirectory_withdraws_nothing(
+    agents, source, volumes
+):
+    volumes.mount(source / "team")
     team_with_manifest(agents, source)
     await agents.settle()
-    await happen(agents, "stopped", lambda: unmount(source / "team"))
+    await happen(agents, "stopped", lambda: volumes.unmount(source / "team"))
     await stays(agents, ONE, TWO, seconds=10)
     now_ns = agents.clocks["fjord"].wall_ns()
     os.utime(source / "team", ns=(now_ns, now_ns))
     await stays(agents, ONE, TWO)
 
 
-async def test_removing_the_mount_point_of_an_unmounted_source_withdraws_nothing(agents, source):
+async def test_removing_the_mount_point_of_an_unmounted_source_withdraws_nothing(
+    agents, source, volumes
+):
+    volumes.mount(source)
     keep_uid_in_target(agents)
     agents.export("fjord", ONE)
     await agents.settle()
-    await happen(agents, "stopped", lambda: unmount(source))
+    await happen(agents, "stopped", lambda: volumes.unmount(source))
     await stays(agents, ONE, seconds=10)
     source.rmdir()
     await stays(agents, ONE)
-    remount(source)
+    volumes.mount(source)
     agents.export("fjord", TWO)
     await becomes(agents, TWO)
 
@@ -634,3 +508,90 @@ async def test_an_empty_config_map_volume_is_not_unmounted(agents, source, when)
     await becomes(agents)
     await agents.settle()
     assert (await doctor(agents))[0] == 0
+
+
+@pytest.mark.parametrize("when", ["running", "stopped"])
+@pytest.mark.parametrize("other_file", [None, "README.md"])
+async def test_a_recreated_subdirectory_is_withdrawn(agents, source, when, other_file):
+    def recreate():
+        (source / "team").rename(source / ".team")  # So that the inode is not reused.
+        (source / "team").mkdir()
+        if other_file:
+            (source / "team" / other_file).touch()
+
+    team_with_manifest(agents, source)
+    await agents.settle()
+    await happen(agents, when, recreate)
+    await becomes(agents, ONE)
+
+
+async def test_a_subdirectory_that_is_replaced_by_a_link_is_withdrawn(agents, source):
+    team_with_manifest(agents, source)
+    await agents.settle()
+    (source / "team").rename(agents.folder / "team")
+    (source / "team").symlink_to(agents.folder / "team")
+    await becomes(agents, ONE)
+    assert "is not read" in (await doctor(agents))[1]
+
+
+@pytest.mark.parametrize("when", ["running", "stopped"])
+@pytest.mark.parametrize("is_mount_point", [False, True])
+async def test_deleting_the_last_manifest_with_the_uid_file_withdraws_it(
+    agents, source, volumes, when, is_mount_point
+):
+    def sync_with_an_empty_directory():
+        for path in source.iterdir():
+            path.unlink()
+
+    if is_mount_point:
+        volumes.mount(source)
+    agents.export("fjord", ONE)
+    await agents.settle()
+    await happen(agents, when, sync_with_an_empty_directory)
+    await becomes(agents)
+    await happen(agents, "stopped", lambda: None)
+    agents.export("fjord", TWO)
+    await becomes(agents, TWO)
+
+
+@pytest.mark.parametrize("when", ["running", "stopped"])
+async def test_a_source_below_an_unmounted_volume_stays_published(agents, source, volumes, when):
+    volume = agents.folder / "a volume"
+    (volume / "source").mkdir(parents=True)
+    volumes.mount(volume)
+    (volume / "source").mkdir()
+    source.rmdir()
+    source.symlink_to(volume / "source")
+    agents.export("fjord", ONE)
+    await agents.settle()
+    await happen(agents, when, lambda: volumes.unmount(volume))
+    await stays(agents, ONE)
+
+
+async def test_a_container_that_gets_the_bare_mount_point_withdraws_nothing(
+    agents, source, volumes
+):
+    def start_before_the_host_mounts():
+        volumes.unmount(source)
+        volumes.mount(source, subtree="/mnt/manifests")
+
+    volumes.mount(source)
+    agents.export("fjord", ONE)
+    await agents.settle()
+    await happen(agents, "stopped", start_before_the_host_mounts)
+    await stays(agents, ONE)
+
+
+async def test_an_unmount_during_a_scan_withdraws_nothing(agents, source, volumes, monkeypatch):
+    def walk_and_unmount(top):
+        walk = walk_below(top)
+        if source / "team/prod/pay.yaml" in walk.found:
+            volumes.unmount(source / "team")
+        return walk
+
+    volumes.mount(source / "team")
+    team_with_manifest(agents, source)
+    await agents.settle()
+    monkeypatch.setattr("clusters.folder.source.walk_below", walk_and_unmount)
+    await stays(agents, ONE, TWO)
+    assert "seems not to be mounted" in (await doctor(agents))[1]

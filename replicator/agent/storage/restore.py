@@ -15,8 +15,8 @@ from clusters.errors import ClusterUnavailableError
 from clusters.folder.cluster import DirectoryCluster
 from crdt import Origin, OriginSet, StampClock, pack
 from replicator import __version__
-from replicator.agent.storage.former_run import former_run
 from replicator.agent.storage.journal import Journal, OwnState, RemoteState
+from replicator.agent.storage.source_record import former_run
 from replicator.config import Config
 from replicator.errors import JournalError, ProtocolError
 from replicator.origins import compat
@@ -63,7 +63,7 @@ async def restore(
         own, stored, empty = await _restore(journal, config.cluster, credentials.signer(), term)
         own.quota = config.limits.quota
         if isinstance(source, DirectoryCluster):
-            source.continue_from(await former_run(journal, own, config.cluster))
+            source.continue_from(await former_run(journal, own))
         me = Self(
             clusterset=config.clusterset,
             cluster=config.cluster,

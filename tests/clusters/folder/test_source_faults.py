@@ -93,9 +93,9 @@ async def test_a_source_stays_partial_until_the_files_that_returned_are_loaded(r
     clock = FakeClock()
     (root / "cart.yaml").symlink_to(root.parent / "cart")
     async with watch_directory(root, clock) as source:
-        assert source.folder.partial
+        assert source.folder.gap_finder.gaps
         (root.parent / "cart").write_text(text_of(ONE))
         await source.until(lambda: not source.error or clock.advance(0.05))
-        assert (source.addresses(), source.folder.partial) == ([], True)
-        await source.until(lambda: not source.folder.partial or clock.advance(0.05))
+        assert (source.addresses(), bool(source.folder.gap_finder.gaps)) == ([], True)
+        await source.until(lambda: not source.folder.gap_finder.gaps or clock.advance(0.05))
         assert source.addresses() == [ONE]

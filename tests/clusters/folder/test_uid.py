@@ -121,9 +121,7 @@ async def test_the_uid_is_stored_in_the_target_without_a_source(tmp_path: Path) 
         await DirectoryHarness(None, tmp_path / "file").cluster.uid()
 
 
-async def test_replacing_the_source_with_an_empty_directory_withdraws_nothing(
-    tmp_path: Path,
-) -> None:
+async def test_an_empty_replacement_of_the_source_gets_no_uid_file(tmp_path: Path) -> None:
     source, clock = tmp_path / "source", FakeClock()
     source.mkdir()
     (source / "cart.yaml").write_text(text_of("10.20.1.1"))
@@ -133,19 +131,15 @@ async def test_replacing_the_source_with_an_empty_directory_withdraws_nothing(
     async def advance_until(condition: Callable[[], object]) -> None:
         await harness.until(lambda: clock.advance(1) or condition())
 
-    def error() -> str:
-        return harness.cluster.health().resources[0].error or ""
-
     async with harness.running():
         await advance_until(lambda: harness.cluster.local(CART).endpoints)
         source.rename(tmp_path / "old")
         source.mkdir()
-        await advance_until(lambda: "was replaced by an empty one" in error())
-        assert harness.cluster.local(CART).endpoints
+        await advance_until(lambda: not harness.cluster.local(CART).endpoints)
         assert names_in(source) == [], "no UID file blocks restoring the old directory"
         source.rmdir()
         (tmp_path / "old").rename(source)
-        await advance_until(lambda: not error())
+        await advance_until(lambda: harness.cluster.local(CART).endpoints)
         (source / "cart.yaml").unlink()
         await advance_until(lambda: not harness.cluster.local(CART).endpoints)
         assert (source / UID_FILE).read_text().strip() == uid
