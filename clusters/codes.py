@@ -64,7 +64,7 @@ Code = Literal[
     "link_mtu",  # Full-size packets between two agents are dropped silently. Replication continues. See the [runbook](../operations/runbooks.md#large-requests-hang).
     "not_publishing",  # A connected peer withholds its heartbeats, because it cannot write its journal or has lost its API server. `doctor` gives the cause.
     "silent",  # A peer stopped sending heartbeats or did not respond to a query.
-    "clusters_unchecked",  # Notice: `doctor` cannot ask clusters whose state arrives only through relays. Run it there too.
+    "clusters_unchecked",  # Notice: a command could not ask every cluster, so it exits with 3. Ask an agent that peers with all, such as a hub's.
     "nothing_received",  # No state has arrived from a cluster. Check its agent.
     "late",  # Changes are taking too long to reach a peer. Check the connection and both agents' load.
     "bad_url", "redirected",  # The peer URL is invalid or redirects. Use the agent's own `https://HOST:PORT`.
@@ -113,6 +113,8 @@ Code = Literal[
     "decisions_end",  # Decisions expire soon with their operator certificate. Repeat them with a new one.
     "unsigned_decision",  # A decision from 0.1 applies only locally. Run the command in the message.
     "drain_timeout",  # `drain --wait` timed out. The drain stays in effect; run `replicator doctor`.
+    "clients_remain",  # Clients stay on a cluster that is drained or predicted to fail. The output gives each cause.
+    "clients_fail",  # Without a cluster that is drained or predicted to fail, some clients have no working endpoint.
     "connections_remain",  # `drain --wait` could not confirm that the connections were closed. The drain stays in effect.
 
     # ## Kubernetes API and writes

@@ -15,7 +15,7 @@ import typer
 
 from replicator.api.new_clusters import similar_cluster
 from replicator.api.schema.impact import WhatIf
-from replicator.cli import drain_connections
+from replicator.cli import drain_connections, verdicts
 from replicator.cli.cluster_names import recognizing_zones
 from replicator.cli.drain_wait import wait_for
 from replicator.cli.impact import (
@@ -46,7 +46,7 @@ from replicator.console.output import (
     warn,
 )
 from replicator.console.tables import in_force, moment
-from replicator.errors import CheckFailedError, InputError, ReplicatorError
+from replicator.errors import CheckFailedError, InputError, ReplicatorError, UnreachableError
 from replicator.formats import Json
 from replicator.origins.decisions import (
     ADMITTED,
@@ -66,7 +66,7 @@ from replicator.origins.decisions import (
 )
 
 if TYPE_CHECKING:
-    from replicator.cli.results import DecisionResult
+    from replicator.cli.results import DecisionResult, ImpactResult
 
 _DELAY_REJECTED = (
     "this agent is too old to accept a closing delay, so the drain closes no connections; "
@@ -115,10 +115,20 @@ def _expiry(response: DecisionResult) -> str:
 def _show(
     outcome: DecisionOutcome, summary: str, options: Options, still: Sequence[Json] = ()
 ) -> None:
-    """Print the result, and the related decisions that ``still`` apply.
+    """Print the result. Raises an error if other clusters need it, but none has confirmed it."""
+    _print(outcome, summary, options, still)
+    response = outcome.response
+    if response["untold"] and not response["told"]:
+        message = f"no other cluster has confirmed this yet: {', '.join(response['untold'])}"
+        cure = "the decision will replicate when peers respond; run `replicator peers`"
+        error = CheckFailedError if response["late"] else UnreachableError
+        raise error(message, cure=cure, code="not_told")
 
-    Raises :class:`CheckFailedError` if other clusters are connected but none has confirmed it.
-    """
+
+def _print(
+    outcome: DecisionOutcome, summary: str, options: Options, still: Sequence[Json] = ()
+) -> None:
+    """Print the result, and the related decisions that ``still`` apply."""
     response = outcome.response
     response["notes"] += [f"still in force: {line}" for line in in_force(still)]
     if options.output not in PEOPLE:
@@ -133,14 +143,12 @@ def _show(
             "warning: the decision applies, but may be lost if all agent pods are replaced: "
             f"{response['checkpoint_error']}"
         )
-    if response["late"] and not response["told"]:
-        message = f"no other cluster has confirmed this yet: {', '.join(response['untold'])}"
-        cure = "the decision will replicate when peers respond; run `replicator peers`"
-        raise CheckFailedError(message, cure=cure, code="not_told")
 
 
-def _check_moves(ctx: typer.Context, result: DecisionResult, agent: str, what: WhatIf) -> bool:
-    """Add the clients that a decision leaves in place to its result; return whether all move.
+def _check_moves(
+    ctx: typer.Context, result: DecisionResult, agent: str, what: WhatIf
+) -> ImpactResult:
+    """Add the clients that a decision leaves in place to its result, and return its impact.
 
     This runs after the decision and its writes, so that the queries cannot delay a drain.
     """
@@ -153,6 +161,9 @@ def _check_moves(ctx: typer.Context, result: DecisionResult, agent: str, what: W
     named = {gap["cluster"] for gap in result.get("unconfirmed", ())}
     result |= {"unmoved": unmoved, "unchecked": impact["unchecked"], "checked": impact["checked"]}
     result["notes"] += unmoved_notes(unmoved, what.cluster)
+    if services := verdicts.lost(impact):
+        cure = "start or promote a pod elsewhere, or repeat the drain without --last"
+        result["notes"].append(f"the clients of {services} now have no endpoints; {cure}")
     result["notes"] += lost_name_notes(losing_names(impact), what.cluster)
     result["notes"] += blocked_now(ctx, agent)
     for gap in impact["unchecked"]:
@@ -161,9 +172,7 @@ def _check_moves(ctx: typer.Context, result: DecisionResult, agent: str, what: W
     if what.scenario == EVACUATE:
         local = {row["service"] for row in unmoved if row["clients_in"] == what.cluster}
         result["immovable"] = sorted(local)
-        if what.cluster not in impact["checked"]:
-            return False
-    return all(row["effect"] == "rounded" for row in unmoved)
+    return impact
 
 
 def _names_lost_with(agent: str, cluster: str) -> list[str]:
@@ -192,19 +201,17 @@ def forget(
 
     Every agent deletes the cluster's endpoints and rejects it until you run `replicator admit`.
 
-    On a terminal, the command asks for confirmation. Without one, it does not read standard input:
-    it acts at once, and warns unless you pass --yes.
+    On a terminal, the command asks for confirmation. Without one, it needs --yes.
     """
+    subject_of(MEMBER, cluster, None)
+    if not yes and not sys.stdin.isatty():
+        message = f"forgetting {cluster} needs confirmation, but standard input is not a terminal"
+        raise InputError(message, cure="pass --yes")
     notes = _names_lost_with(agent, cluster)
-    if not yes and sys.stdin.isatty():
+    if not yes:
         for note in notes:
             warn(f"warning: {note}")
         typer.confirm(f"Forget {cluster} everywhere?", abort=True, err=True)
-    elif not yes:
-        warn(
-            f"warning: forgetting {cluster} without confirmation, because standard input is not a "
-            "terminal; pass --yes to silence this warning"
-        )
     options = Options(agent, operator, reason, duration, output)
     outcome = submit(MEMBER, cluster, None, FORGOTTEN, options)
     silence = f"silence ReplicatorNoLeader for local_cluster={cluster} for a day"
@@ -261,13 +268,13 @@ def drain(  # noqa: PLR0913 - the options of a command
         bool, typer.Option("--evacuate", help="Also move the cluster's own clients, if possible.")
     ] = False,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only show the effect; exit 1 if a service is lost.")
+        bool, typer.Option("--dry-run", help="Only show the effect, and exit as impact does.")
     ] = False,
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait for reachable clusters' writes and closings.")
     ] = False,
     timeout: Annotated[
-        str, typer.Option(metavar="DURATION", help="With --wait: exit 1 after this long.")
+        str, typer.Option(metavar="DURATION", help="With --wait: give up after this long.")
     ] = "5m",
     close_connections_after: Annotated[
         str | None,
@@ -281,8 +288,7 @@ def drain(  # noqa: PLR0913 - the options of a command
     a backend. Lists the services whose clients cannot be moved. The members of a StatefulSet keep
     their DNS names, unless --service names their headless Service.
 
-    --wait exits 1 if the drain reaches none of the remaining clusters. If it reaches only some, the
-    output names the others.
+    --wait exits 1 if clients stay or fail, and otherwise 3 if another cluster could not be asked.
     """
     subject_of(DRAIN, cluster, service)
     what = WhatIf(cluster, EVACUATE if evacuate else DRAIN, service or "", last)
@@ -311,33 +317,35 @@ def drain(  # noqa: PLR0913 - the options of a command
     )
     result = outcome.response
     spared = None if evacuate else cluster
-    unclosed = close_connections_after is not None and not outcome.delayed
-    if unclosed:
+    closed = close_connections_after is None or outcome.delayed
+    if not closed:
         result["notes"].append(_DELAY_REJECTED)
     if wait:
-        unclosed |= not _wait(result, agent, spared, seconds, delayed=outcome.delayed)
+        closed &= _wait(result, agent, spared, seconds, delayed=outcome.delayed)
     else:
         result["notes"] += drain_connections.forecast(agent, spared, delayed=outcome.delayed)
-    complete = _check_moves(ctx, result, agent, what) and not result.get("timed_out")
-    extent = _extent(result, spared) if complete and not (wait and unclosed) else "is only partly"
-    _show(outcome, f"{cluster} {extent} {'evacuated' if evacuate else 'drained'}", options)
-    if wait and result["reached_nobody"]:
-        message = "the drain applies here, but no remaining cluster has confirmed receiving it"
-        cure = "repeat the command with another cluster's agent, or run `replicator doctor`"
-        raise CheckFailedError(message, cure=cure, code="not_told")
-    if wait and result["timed_out"]:
-        message = f"the drain applies, but not every cluster has written it after {timeout}"
-        raise CheckFailedError(message, cure="run `replicator doctor`", code="drain_timeout")
-    if wait and unclosed:
-        message = f"the drain applies, but connections to {cluster} may still be open"
-        cure = "see the notes; restart the clients whose connections stay"
-        raise CheckFailedError(message, cure=cure, code="connections_remain")
+    impact = _check_moves(ctx, result, agent, what)
+    heading = _heading(what, result, impact, closed=closed or not wait)
+    if not wait:
+        _show(outcome, heading, options)
+        return
+    _print(outcome, heading, options)
+    if error := verdicts.wait_error(what, result, impact, closed=closed):
+        raise error
 
 
-def _extent(result: DecisionResult, spared: str | None) -> str:
-    """Return the verb of a drain's heading, which is definite only if all clients were checked."""
-    unknown = {gap["cluster"] for gap in (*result["unchecked"], *result.get("unconfirmed", ()))}
-    return "is" if result["checked"] and unknown <= {spared} else "may be only partly"
+def _heading(what: WhatIf, result: DecisionResult, impact: ImpactResult, *, closed: bool) -> str:
+    """Say how far a drain has come. That is definite only if all clients were checked."""
+    state = "evacuated" if what.scenario == EVACUATE else "drained"
+    unconfirmed = (gap["cluster"] for gap in result.get("unconfirmed", ()))
+    if verdicts.staying(impact) or result.get("unfinished") or not closed:
+        extent = "is"
+    elif verdicts.unasked(what, impact, unconfirmed) or not impact["checked"]:
+        extent = "may be"
+    else:
+        return f"{what.cluster} is {state}"
+    # Directly before the expiry, this would read as if the drain were complete by then.
+    return f"{what.cluster} {extent} only partly {state}; the decision holds"
 
 
 def _wait(
@@ -353,9 +361,8 @@ def _wait(
     counts = drain_connections.wait_for_closing(agent, result, clusters, deadline, delayed=delayed)
     result["connections"] = counts
     result["notes"] += drain_connections.describe(counts, str(result["cluster"]))
-    unknown = any(gap["cluster"] != spared for gap in result["unconfirmed"])
-    unknown |= any(count["uncounted"] for count in counts.values())
-    return not (drain_connections.awaited(counts, delayed=delayed) or (delayed and unknown))
+    uncounted = any(count["uncounted"] for count in counts.values())
+    return not (drain_connections.awaited(counts, delayed=delayed) or (delayed and uncounted))
 
 
 def undrain(

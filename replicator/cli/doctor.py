@@ -36,6 +36,7 @@ from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.coverage import Coverage, coverage_of
 from replicator.diagnosis.document import as_status
 from replicator.diagnosis.entries import Entry, entries_of
+from replicator.diagnosis.finding import INCOMPLETE
 from replicator.diagnosis.findings import Finding, exit_status
 from replicator.diagnosis.policies.report import PolicyReport
 from replicator.diagnosis.reports import (
@@ -173,7 +174,8 @@ def doctor(
     An entry says what is wrong, how services are affected and what to do next. With -o wide, it
     also lists each agent's findings.
 
-    Drains, evacuations and weights in force are notes, which do not change the exit status.
+    Exits 1 on a fault, and otherwise 3 if a cluster could not be asked. Warnings and notes, such as
+    a drain in force, do not change the exit status.
 
     With --context, or as a kubectl plugin, also check that cluster's MCS CRDs and DNS setup,
     that no remote endpoint lies inside its pod CIDRs, and that its NetworkPolicies admit traffic
@@ -215,8 +217,7 @@ def doctor(
     failed = sorted(statuses.keys() - answered(statuses) - set(unchecked(statuses)))
     if failed and output in PEOPLE:
         say(f"No answer from {names_of(failed)}, so problems there may be missing.")
-    if findings or failed:
-        raise typer.Exit(max(exit_status([*findings]), int(bool(failed))))
+    raise typer.Exit(exit_status([*findings]) or (0 if coverage["complete"] else INCOMPLETE))
 
 
 def register(app: typer.Typer) -> None:

@@ -61,6 +61,7 @@ class Confirmations:
             "unconfirmed": [
                 {"cluster": name, "reason": why or "it was not queried"} for name, why in missing
             ],
+            "unfinished": sorted(self._responded.intersection(self.waiting)),
             "timed_out": bool(self.waiting),
             "reached_nobody": not self._has_spread,
         }

@@ -35,7 +35,7 @@ from replicator.console.policy_check import (
 )
 from replicator.console.suggestions import no_endpoint, service_name
 from replicator.diagnosis.policies.report import PolicyReport
-from replicator.diagnosis.steps import Step
+from replicator.diagnosis.steps import Step, Trace
 from replicator.errors import CheckFailedError, InputError, ReplicatorError
 
 if TYPE_CHECKING:
@@ -116,6 +116,8 @@ def explain(
 
     With an ADDRESS, also show which cluster published it, when, and how it was replicated. With
     --context, warn if a NetworkPolicy keeps the service's clients from its remote endpoints.
+
+    Exits 1 if this cluster's clients have no working endpoint, by the same rule as doctor.
     """
     namespace, name, address = parse_subject(subject)
     client = connect(agent, at)
@@ -146,6 +148,9 @@ def explain(
         raise no_endpoint(connect(agent), subject, f"{namespace}/{name}", document)
     if probe:
         check_probes(document["probe"], subject, kubernetes=_has_kubernetes(agent))
+    cause = document.get("cause")
+    if cause and address is None and Trace.of(cause).fails_check:
+        raise typer.Exit(1)
 
 
 def _has_kubernetes(agent: str) -> bool:

@@ -18,7 +18,7 @@ from replicator.console.output import (
     selection,
     warn,
 )
-from replicator.console.suggestions import unknown_names
+from replicator.console.suggestions import require_service
 from replicator.errors import InputError
 from replicator.formats import Json
 
@@ -59,9 +59,8 @@ def export(
     parts = (service or "").split("/", 2)
     chosen = selection(service and "/".join(parts[:2]), None)
     items = list(client.routed(chosen))
-    if not items:
-        for warning in unknown_names(client, chosen):
-            warn(warning)
+    if service and not items:
+        require_service(client, f"{chosen.namespace}/{chosen.service}")
     unrouted = {f"{row['namespace']}/{row['service']}" for row in items if row.get("unrouted")}
     for name in sorted(unrouted):
         warn(f"warning: an internal error prevents routing {name}; see `replicator doctor`")

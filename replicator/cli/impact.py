@@ -16,6 +16,7 @@ from replicator.cli.all_agents import ask_each
 from replicator.cli.cluster_names import recognizing_zones
 from replicator.cli.impact_policies import check_moves, show_moves
 from replicator.cli.old_agents import is_too_old, why_unanswered
+from replicator.cli.verdicts import prediction_error
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -33,7 +34,7 @@ from replicator.console.output import (
 from replicator.console.policy_check import policies_json
 from replicator.console.suggestions import service_name, suggesting_services
 from replicator.diagnosis.family_findings import cannot_check, never_accepted
-from replicator.errors import InputError, ReplicatorError
+from replicator.errors import CheckFailedError, InputError, ReplicatorError
 from replicator.formats.routing import FamilyState
 from replicator.units import listed, plural
 
@@ -238,7 +239,7 @@ def _cells(row: ImpactItem) -> list[str]:
 
 
 def report(ctx: typer.Context, agent: str, what: WhatIf, output: Format) -> None:
-    """Print the prediction. Exits 1 if a service would be lost, or 3 if nothing was checked."""
+    """Print the prediction. Raises an error unless it is complete and good."""
     client = connect(agent)
     with suggesting_services(client, what.service), recognizing_zones(client, what.cluster):
         prediction = predict(agent, what)
@@ -248,10 +249,11 @@ def report(ctx: typer.Context, agent: str, what: WhatIf, output: Format) -> None
         show_moves(policies, complete=output is Format.WIDE)
     else:
         show_document({**prediction, **policies_json(policies)}, output)
-    if prediction["lost"]:
-        raise typer.Exit(1)
-    if prediction["unchecked"] and not prediction["checked"]:
-        raise typer.Exit(3)
+    if policies and (blocking := [row.policy for row in policies.blocking if row.certain]):
+        message = f"NetworkPolicies keep clients from following: {listed(blocking)}"
+        raise CheckFailedError(message, cure="add the rules in the output", code="clients_fail")
+    if error := prediction_error(what, prediction):
+        raise error
 
 
 def _groups(items: list[ImpactItem]) -> list[list[ImpactItem]]:
@@ -388,8 +390,10 @@ def impact(
 
     Lists the services that would have no endpoints, fall below min-ready, or move, and where their
     traffic would go. Services with the same change are grouped; -o wide lists each one. Changes
-    nothing. Exits 1 if a service would be lost. With --context, warns if that cluster's
-    NetworkPolicies would keep its clients from following.
+    nothing. With --context, also checks that cluster's NetworkPolicies.
+
+    Exits 1 if clients would fail or stay on the cluster, and otherwise 3 if another cluster could
+    not be asked.
     """
     report(ctx, agent, WhatIf(cluster, OUTAGE, service or ""), output)
 

@@ -72,12 +72,14 @@ class WaitKeys(TypedDict, total=False):
     """The keys that ``drain --wait`` adds.
 
     The ``confirmed`` clusters have written the drain. ``timed_out`` means that some of the
-    ``unconfirmed`` ones were still awaited. ``reached_nobody`` means that there are clusters
-    besides the queried and the drained one, and that none of them has received the drain.
+    ``unconfirmed`` ones were still awaited, of which the ``unfinished`` ones have answered.
+    ``reached_nobody`` means that there are clusters besides the queried and the drained one, and
+    that none of them has received the drain.
     """
 
     confirmed: list[str]
     unconfirmed: list[Unchecked]
+    unfinished: list[str]
     timed_out: bool
     reached_nobody: bool
     connections: dict[str, CountedConnections]

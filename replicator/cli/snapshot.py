@@ -157,10 +157,8 @@ def show(file: FileArgument, output: FormatOption = Format.TABLE) -> None:
         show_rows(c.ENDPOINTS, list(c.endpoint_rows(items)), output)
 
 
-def _trust(bundle: str | None, snapshot: Snapshot) -> TrustStore | None:
+def _trust(bundle: str, snapshot: Snapshot) -> TrustStore:
     """Return a trust store that validates certificates as of the snapshot's ``taken_at``."""
-    if bundle is None:
-        return None
     try:
         roots = parse_certificates(read_file(bundle), shown_name(bundle))
     except PkiError as error:
@@ -189,22 +187,19 @@ def _show_verdicts(verdicts: list[Verdict], output: Format) -> None:
 def check(
     file: FileArgument,
     trust_bundle: Annotated[
-        str | None,
+        str,
         typer.Option("--trust-bundle", metavar="FILE", help="PEM bundle of trusted CAs (ca.crt)."),
-    ] = None,
+    ],
     output: FormatOption = Format.TABLE,
 ) -> None:
     """Verify a snapshot's entries, hashes and signatures.
 
-    Exits 1 on any mismatch. Without --trust-bundle, this detects corruption but not forgery.
+    Exits 1 on any mismatch, and for a signer that the bundle does not trust.
     The list of clusters is not signed, so check that the output names all of yours.
     """
     snapshot = _signed_snapshot(file)
-    trust = _trust(trust_bundle, snapshot)
-    verdicts = verify(snapshot, trust)
+    verdicts = verify(snapshot, _trust(trust_bundle, snapshot))
     _show_verdicts(verdicts, output)
-    if trust is None:
-        show_note("the signers were not authenticated; pass --trust-bundle to check them")
     if not all(verdict.good for verdict in verdicts):
         raise typer.Exit(1)
 

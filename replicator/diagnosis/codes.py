@@ -172,7 +172,8 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
         Trait.WARNING | Trait.RESTRICTION | Trait.BESIDE_FAULTS, step="see `replicator history`"
     ),
     ("clusters_unchecked",): Rule(
-        Trait.WARNING, step="run `replicator doctor` there, or in a cluster that peers with them"
+        Trait.WARNING,
+        step="run `replicator doctor` in a cluster that peers with them, such as a hub",
     ),
     ("failover_off",): Rule(Trait.WARNING | Trait.BESIDE_FAULTS),
     ("open_connections_stay",): Rule(

@@ -8,6 +8,9 @@ from typing_extensions import TypedDict
 
 from replicator.errors import ReplicatorError
 
+ASK_A_HUB = "restore their agents and links, or ask an agent that peers with all, such as a hub's"
+"""The advice for an answer that lacks some clusters."""
+
 
 class Unchecked(TypedDict):
     """A cluster whose agent gave no answer."""

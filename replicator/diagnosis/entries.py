@@ -126,6 +126,8 @@ def entries_of(
 
 def _rank(cause: RootCause, impact: Impact, status: int) -> tuple[int, ...]:
     """Return a root cause's sort key: faults before warnings, and each by harm to clients."""
+    if all(seen.facts.trace and not seen.facts.trace.fault for seen in cause.members):
+        status = 0  # Unready pods fail the check, but must not push an outage down the list.
     # A lost API server and an impaired leader's node harm clients, but name no service.
     unnamed = Harm.OUTDATED if cause.kind is Kind.API_SERVER else Harm.NONE
     if cause.evidence[0].code == "leader_node_impaired":

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 
 CHECK_FAILED = 1
+INCOMPLETE = 3
+"""No fault is known, but a cluster could not be asked."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,15 @@ from clusters.problem import Code, Problem
 from replicator.diagnosis.codes import Trait, rule_of
 from replicator.diagnosis.compat import problem_of
 from replicator.diagnosis.document import as_status, has_source_directory, routing_of
-from replicator.diagnosis.finding import CHECK_FAILED, Facts, Harm, Sample, Symptom, named
+from replicator.diagnosis.finding import (
+    CHECK_FAILED,
+    INCOMPLETE,
+    Facts,
+    Harm,
+    Sample,
+    Symptom,
+    named,
+)
 from replicator.diagnosis.finding import Finding as Finding  # noqa: PLC0414 - re-exported
 from replicator.diagnosis.member_findings import of_members
 from replicator.diagnosis.mtu_findings import of_mtu, untested_mtu
@@ -57,8 +65,9 @@ _NOT_READY_HINTS = {
 
 
 def exit_status(findings: list[Finding]) -> int:
-    """Return the highest exit status of the findings, or 0."""
-    return max((finding.exit_status for finding in findings), default=0)
+    """Return the highest exit status of the findings, or 0. A fault outranks a missing answer."""
+    statuses = {finding.exit_status for finding in findings}
+    return max(statuses - {0, INCOMPLETE} or statuses, default=0)
 
 
 def _of_agent(agent: AgentRow | None, explained: set[object]) -> Iterator[Finding]:

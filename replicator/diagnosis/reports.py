@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from replicator.diagnosis.document import has_source_directory, routing_of
-from replicator.diagnosis.finding import Finding, Sample
+from replicator.diagnosis.finding import CHECK_FAILED, INCOMPLETE, Finding, Sample
 from replicator.diagnosis.findings import assess, findings_of, notices_of
 from replicator.diagnosis.services import unexported_of
 from replicator.diagnosis.steps import Trace
@@ -179,7 +179,10 @@ def examine(reports: Reports) -> dict[Finding, list[str]]:
     for cluster, result in reports.items():
         if isinstance(result, ReplicatorError) and cluster not in explained:
             message = f"no answer: {result.message}"
-            findings[Finding(result.code, message, result.cure, key=f"query {cluster}")] = [cluster]
+            # A peer without a link is a fault in itself, even before its agent reports that.
+            status = CHECK_FAILED if result.code == "no_link" else INCOMPLETE
+            gap = Finding(result.code, message, result.cure, status, key=f"query {cluster}")
+            findings[gap] = [cluster]
     if len(versions) > 1:
         ordered = sorted(versions, key=natural_order)
         text = "; ".join(f"{version} in {', '.join(versions[version])}" for version in ordered)

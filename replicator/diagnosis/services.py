@@ -61,7 +61,7 @@ def _unserved(trace: Trace, services: Sample, since_ns: int) -> Finding:
     code: Code = "clients_without_endpoints" if trace.clients else "services_affected"
     message = f"{services.listed()}: {trace.sentence()}"
     facts = Facts(since_ns=since_ns, harm=Harm.FAILING, services=services, trace=trace)
-    return Symptom(code, message, trace.cure, int(trace.fault), facts=facts)
+    return Symptom(code, message, trace.cure, int(trace.fails_check), facts=facts)
 
 
 def unexported_of(status: Status) -> dict[str, Trace | None] | None:

@@ -50,6 +50,12 @@ class Trace(NamedTuple):
     clients: str = ""
     not_exporting: tuple[str, ...] = ()
     details: tuple[str, ...] = ()
+    unready: bool = False
+
+    @property
+    def fails_check(self) -> bool:
+        """Whether ``doctor`` fails. Unready pods are no ``fault``, because that would page."""
+        return self.fault or self.unready
 
     @classmethod
     def of(cls, row: TraceRow) -> Trace:
@@ -66,6 +72,7 @@ class Trace(NamedTuple):
             str(row["clients"]),
             tuple(map(str, row["not_exporting"])),
             tuple(map(str, row["details"])),
+            bool(row.get("unready")),
         )
 
     def row(self, services: Iterable[object]) -> TraceRow:
@@ -80,6 +87,7 @@ class Trace(NamedTuple):
             "not_exporting": list(self.not_exporting),
             "details": list(self.details),
             "services": names_in_turns(services),
+            "unready": self.unready,
         }
 
     def sentence(self, where: str = "") -> str:
@@ -115,7 +123,9 @@ def with_export_cause(trace: Trace, answers: Mapping[str, Trace | None]) -> Trac
     """
     for cluster in trace.not_exporting:
         if answer := answers.get(cluster):
-            blamed = answer._replace(fault=trace.fault, clients=trace.clients)
+            blamed = answer._replace(
+                fault=trace.fault, clients=trace.clients, unready=trace.unready
+            )
             return blamed._replace(details=(trace.message,) if trace.clusters else ())
     details = list(trace.details)
     if names := joined(name for name in trace.not_exporting if name in answers):

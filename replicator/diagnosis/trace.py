@@ -227,7 +227,8 @@ def _without_ready_pods(facts: ServiceFacts, unlisted: list[str], starting: list
     others = (_not_ready(unready), _not_heard(unheard))
     details = tuple(other.message for other in others if other.clusters and other != outcome)
     absent = tuple(offer.cluster for offer in permitted if offer.heard and not offer.exported)
-    return outcome._replace(fault=False, not_exporting=absent, details=details)
+    is_wanted = any(not pod.terminating for offer in unready for pod in offer.usable)
+    return outcome._replace(fault=False, not_exporting=absent, details=details, unready=is_wanted)
 
 
 def _without_pods(facts: ServiceFacts, exporters: list[str]) -> Trace:

@@ -16,7 +16,8 @@ class TraceRow(TypedDict):
     ``clusters`` are where the step is broken. ``clients`` names the affected ports or address
     families, and is empty if all are affected. ``fault`` means that a ready pod is published and
     no valid failover list excludes it. ``not_exporting`` are the clusters that might have the
-    Service without exporting it.
+    Service without exporting it. ``unready`` means that a permitted cluster has pods that are
+    neither ready nor terminating, so the service was not scaled to zero.
     """
 
     step: str
@@ -28,6 +29,7 @@ class TraceRow(TypedDict):
     not_exporting: list[str]
     details: list[str]
     services: list[str]
+    unready: NotRequired[bool]
 
 
 class Unexported(TypedDict):

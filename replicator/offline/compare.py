@@ -71,6 +71,8 @@ class Comparison:
             for side in self._sides
             if side.is_edited
         ]
+        self.is_unproven = bool(self.limits)
+        """The sides may differ in a part that both have, unlike what ``encode`` leaves out."""
         self._only_endpoints_of: set[str] | None = None
         if first.only_endpoints != second.only_endpoints:
             side = first if first.only_endpoints else second

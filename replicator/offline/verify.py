@@ -2,7 +2,7 @@
 
 Each origin's set is rebuilt from the canonical entry bytes. Its count and root are checked against
 the head, the head's signature against the certificate, and the certificate against the trust
-bundle, if given. The human-readable fields must match those bytes. A file therefore passes only if
+bundle. The human-readable fields must match those bytes. A file therefore passes only if
 every origin in it signed exactly this state.
 """
 
@@ -36,7 +36,7 @@ from replicator.offline.readable import (
 from replicator.origins.decisions import decision_of
 from replicator.origins.schema import check_entry
 from replicator.protocol.messages import Record
-from replicator.protocol.signatures import Verifier, check_key_id, check_signature, read_chain
+from replicator.protocol.signatures import Verifier
 from replicator.units import plural
 
 
@@ -47,7 +47,7 @@ class Verdict:
     cluster: str
     entries: int
     signature: str
-    """``trusted`` (chains to the bundle), ``intact`` (no bundle given), ``bad`` or ``unread``."""
+    """``trusted`` (chains to the bundle), ``bad`` or ``unread``."""
     problems: tuple[Problem, ...] = ()
 
     @property
@@ -141,19 +141,12 @@ def _rebuilt(head: Head, claim: _Claim) -> tuple[OriginSet | None, list[Problem]
     return rebuilt, problems
 
 
-def _signature(head: Head, record: Record, verifier: Verifier | None) -> tuple[str, list[Problem]]:
+def _signature(head: Head, record: Record, verifier: Verifier) -> tuple[str, list[Problem]]:
     try:
-        if verifier is not None:
-            verifier.verify(head, record)
-            return "trusted", []
-        if head.key_id != record.key_id:
-            message = "the head's key ID does not match its certificate"
-            return "bad", [Problem("unknown_key", message)]
-        check_key_id(record)
-        check_signature(read_chain(record.chain)[0], head.signature, head.canonical())
+        verifier.verify(head, record)
     except ProtocolError as error:
         return "bad", [Problem(error.code, error.message)]
-    return "intact", []
+    return "trusted", []
 
 
 def _head_problems(stated: StatedOrigin, head: Head) -> list[Problem]:
@@ -166,7 +159,7 @@ def _head_problems(stated: StatedOrigin, head: Head) -> list[Problem]:
 
 
 def _verdict(
-    stated: StatedOrigin, claim: _Claim, verifier: Verifier | None
+    stated: StatedOrigin, claim: _Claim, verifier: Verifier
 ) -> tuple[Verdict, OriginSet | None]:
     problems = list(claim.problems)
     entries = len(claim.entries)
@@ -203,12 +196,11 @@ def _without_head(cluster: str, claim: _Claim) -> Verdict:
     return Verdict(cluster, count, "unread", tuple(problems))
 
 
-def verify(snapshot: Snapshot, verifier: Verifier | None) -> list[Verdict]:
+def verify(snapshot: Snapshot, verifier: Verifier) -> list[Verdict]:
     """Verify every origin of ``snapshot``, in file order.
 
-    Without ``verifier``, signatures are checked against the embedded keys, which detects corruption
-    but not forgery. Verdicts for entries without a head and for mismatched items come last. An
-    origin that was removed with all its entries is detected only if it exported the snapshot.
+    Verdicts for entries without a head and for mismatched items come last. An origin that was
+    removed with all its entries is detected only if it exported the snapshot.
     """
     claims = _claims(snapshot)
     verdicts = []
@@ -241,15 +233,13 @@ def _missing_origin(snapshot: Snapshot, clusters: set[str]) -> Iterator[Problem]
         yield Problem("no_head", f"it lacks the state of {snapshot.cluster}, which exported it")
 
 
-def _kept_decision_problems(snapshot: Snapshot, verifier: Verifier | None) -> Iterator[Problem]:
+def _kept_decision_problems(snapshot: Snapshot, verifier: Verifier) -> Iterator[Problem]:
     """Check the decisions that no head covers against their operators' signatures."""
     for index, row in enumerate(snapshot.kept_decisions):
         try:
             element, _, _, value = decode_raw(str(row.get("raw")))
             if (decision := decision_of(element, value)) is None:
                 yield Problem("bad_entry", f"{KEPT_DECISIONS}[{index}] is not a decision")
-            elif verifier is None:
-                check_signature(read_chain(decision.chain)[0], decision.signature, decision.content)
             else:
                 verifier.verify_operator(decision.word)
         except (ValueError, ProtocolError) as error:

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from enum import StrEnum
 
+from replicator.routing.decide import route
 from replicator.routing.demands import (
     demands_of,
     groups_of,
@@ -76,6 +77,11 @@ def effect_of(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effe
     if is_needed(cluster, working, providers_of(inputs, demands_of(inputs, groups_of(inputs))[0])):
         return Effect.LOST
     return Effect.BELOW_MIN_READY if after.summary.below_min_ready else Effect.MOVED
+
+
+def is_lost_with(cluster: str, inputs: Inputs) -> bool:
+    """Whether a service's clients would have no working endpoint if a cluster went down."""
+    return effect_of(cluster, inputs, route(inputs), route(without(inputs, cluster))) is Effect.LOST
 
 
 def effect_of_weight(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effect | None:

@@ -244,9 +244,9 @@ def forget_probe_results(cluster: Cluster) -> None:
 
 
 @contextmanager
-def drained(through: Cluster, name: str, *options: str) -> Iterator[str]:
-    """Drain cluster ``name``; yields the command's output."""
+def drained(through: Cluster, name: str, *options: str, status: int = 0) -> Iterator[str]:
+    """Drain cluster ``name``, expecting this exit status; yields the command's output."""
     try:
-        yield through.replicator("drain", name, *options)
+        yield through.replicator("drain", name, *options, statuses=(status,))
     finally:
         through.replicator("undrain", name)

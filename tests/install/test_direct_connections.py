@@ -70,6 +70,7 @@ def test_peers_of_a_member_stay_in_a_drain_although_a_client_service_lists_it(wi
     site = Site(with_node_agents)
     with (
         site.connected("other") as clients,
+        servers.as_member(with_node_agents[site.spare]),  # A drain fails if north has the only one.
         servers.as_member(site.north) as name,
         site.running("north", host=name) as peers,
         site.drained(*CLOSING) as result,

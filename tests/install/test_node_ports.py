@@ -138,7 +138,7 @@ def test_a_drain_and_an_evacuation_lose_no_connection(traffic, east):
         with outages.drained(east, "north", "--wait"):
             traffic.settles(WITHOUT_NORTH)
         traffic.settles(HEALTHY)
-        with outages.drained(east, "east", "--evacuate", "--wait"):
+        with outages.drained(east, "east", "--evacuate", "--wait", status=1):  # Selectors stay.
             traffic.settles({"imported": {"west", "north"}})
         traffic.settles(HEALTHY)
 

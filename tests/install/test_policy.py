@@ -71,7 +71,9 @@ def test_an_evacuation_moves_local_clients_without_a_failed_request(east, west, 
         traffic.settles(before, within=RECOVERY)
         prediction = predicted(east, "front", "drain", "east", "--evacuate", "--dry-run")
         with traffic.lossless():
-            with outages.drained(east, "east", "--evacuate", "--wait", "--output=json") as output:
+            with outages.drained(
+                east, "east", "--evacuate", "--wait", "--output=json", status=1
+            ) as output:
                 traffic.settles(after)
                 traffic.holds(after, 5)
             traffic.settles(before)

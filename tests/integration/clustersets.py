@@ -1,9 +1,11 @@
 """The clustersets from which many tests start."""
 
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 
 from structlog.testing import capture_logs
 
+from replicator.transport.certificate_authority import issue_operator, save_pair
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.api_server_harness import ApiServerHarness
 
@@ -26,3 +28,10 @@ async def cart_in_mesa(folder, capsys, names=("fjord", "mesa")):
             agents.deploy("fjord", pod=None)
             agents.deploy("mesa")
             yield agents
+
+
+def as_operator(agents, monkeypatch):
+    """Let the commands of this test sign decisions."""
+    operator = issue_operator(agents.authority, "oncall", datetime.now(UTC))
+    save_pair(operator, agents.authority, agents.folder / "operator")
+    monkeypatch.setenv("REPLICATOR_OPERATOR", str(agents.folder / "operator"))

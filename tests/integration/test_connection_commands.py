@@ -51,7 +51,10 @@ def counts(agents, cli, monkeypatch):  # noqa: F811
 
 
 @pytest.fixture
-def run(cli):  # noqa: F811
+async def run(agents, cli):  # noqa: F811
+    """Runs commands once no service depends on fjord."""
+    (agents.folder / "fjord" / "source" / "pay.yaml").unlink()
+    await agents.wait_replicated("fjord", "10.20.1.4")
     return cli
 
 

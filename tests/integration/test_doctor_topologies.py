@@ -11,12 +11,12 @@ from tests.integration.diagnoses import blamed, causes_at
 
 @pytest.mark.parametrize("lost", ["hub", "west"])
 @in_virtual_time
-async def test_a_cluster_behind_a_hub_is_a_note_until_it_is_lost(folder, capsys, lost):
+async def test_a_cluster_behind_a_hub_makes_doctor_incomplete_until_it_is_lost(folder, capsys, lost):
     async with AgentHarness(folder, ("hub", "east", "west"), capsys, probes=True) as agents:
         agents.unlisted = {"east", "west"}  # They dial only the hub, which dials nobody.
         await agents.settle()
         done = await agents.command("doctor", at="east")
-        assert done.status == 0, done.out
+        assert done.status == 3, done.out
         assert "only relays connect them to this cluster: west" in done.out
         assert "healthy in east, hub." in done.out
         await agents.kill(lost)

@@ -79,12 +79,12 @@ async def test_an_evacuation_lasts_only_as_long_as_its_drain(agents, cli):
         return agents["fjord"].local.imports.router.route(CART, Output.XDS).active
 
     done = await cli("drain", "fjord", "--evacuate", "--wait")
-    assert (done.status, "fjord is only partly evacuated" in done.out) == (0, True)
+    assert (done.status, "fjord is only partly evacuated" in done.out) == (1, True)
     assert "cannot move the local clients of shop/cart" in done.err, (
         "directory output has no local half"
     )
     preview = await cli("drain", "fjord", "--evacuate", "--dry-run", "--service", "shop/cart")
-    assert (preview.status, "because:    they use the Service's own" in preview.out) == (0, True)
+    assert (preview.status, "because:    they use the Service's own" in preview.out) == (1, True)
     assert local_clients() == ("tundra",)
     assert b"ready: false" in b"".join(agents.contents("tundra", "fjord").values())
     (row,) = agents["tundra"].views.operations.decisions()
@@ -116,7 +116,7 @@ async def test_drain_wait_fails_and_names_a_cluster_that_cannot_write(agents, cl
 @pytest.mark.parametrize("command", ["drain fjord", "drain fjord --wait", "weight fjord 0"])
 async def test_a_service_that_no_other_cluster_serves_is_listed_as_unmoved(agents, cli, command):
     done = await cli(*command.split())
-    assert (done.status, "fjord is drained" in done.out) == (0, False)
+    assert (done.status, "fjord is drained" in done.out) == (int("--wait" in command), False)
     assert "cannot move the clients of shop/pay in mesa: no other cluster" in done.err
     assert "shop/cart" not in done.err
     assert agents["mesa"].views.operations.decisions()[0]["in_force"]
@@ -136,7 +136,7 @@ async def test_drain_wait_retries_failed_progress_queries_and_succeeds(cli, monk
         return progress(*arguments)
 
     monkeypatch.setattr(drain_views.DrainViews, "progress", flaky)
-    done = await cli("drain", "fjord", "--wait")
+    done = await cli("drain", "fjord", "--wait", "--service=shop/cart")
     assert (done.status, done.err.count("has written the drain")) == (0, 3)
 
 
@@ -146,7 +146,7 @@ async def test_a_cluster_in_shadow_mode_does_not_confirm_a_drain(agents, cli):
     await agents.start("tundra")
     await agents.until(lambda: agents.is_synced("tundra"))
     done = await cli("drain", "fjord", "--wait", "--service", "shop/cart")
-    assert (done.status, "only partly drained" in done.out) == (0, True)
+    assert (done.status, "only partly drained" in done.out) == (1, True)
     assert "clients of shop/cart in tundra: the agent is in shadow mode" in done.err
     assert "could not confirm tundra: it is in shadow mode" in done.err
 
@@ -189,6 +189,6 @@ async def test_a_load_balancer_that_an_agent_of_1_8_calls_lost_is_reported_as_st
     row |= {"before": ["fjord"], "after": [], "ready": 0, "min_ready": 1}
     monkeypatch.setattr(drain_views.DrainViews, "_load_balancer_rows", lambda *_: [row])
     done = await cli("drain", "fjord", "--evacuate", "--dry-run", "--service=shop/cart")
-    assert done.status == 0
+    assert done.status == 1
     assert "immovable: shop/cart" in done.out
     assert "afterwards: fjord\n" in done.out

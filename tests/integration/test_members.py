@@ -90,3 +90,15 @@ async def test_doctor_advises_a_second_service_for_dead_members_and_no_drain_of_
         assert "second Service" in text
         assert "`replicator drain mesa --service shop/db`" in text
         assert "`replicator drain mesa`" not in text
+
+
+@in_virtual_time
+async def test_members_fail_a_drain_only_if_no_other_cluster_has_any(database):
+    async with database as clusters:
+        status, text = await said(clusters, "drain mesa --wait")
+        assert (status, "mesa is drained" in text) == (0, True), text
+        for name in ("fjord", "tundra"):
+            clusters.stores[name].remove("EndpointSlice", "shop", "db-ipv4")
+        await clusters.settle()
+        status, text = await said(clusters, "drain mesa --wait")
+        assert (status, "clients of shop/db stay on mesa" in text) == (1, True), text

@@ -1,11 +1,11 @@
 """What `drain --wait` and the guide for removing a cluster do when clusters do not answer."""
 
 import asyncio
-import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
+from structlog.testing import capture_logs
 
 from replicator.agent.views.drains import DrainViews
 from replicator.cli import drain_wait
@@ -19,7 +19,8 @@ DRAIN = "drain", "fjord", "--wait", "--service=shop/cart"
 @pytest.fixture
 def run(cli, monkeypatch):  # noqa: F811
     monkeypatch.setattr("replicator.agent.views.decisions._CONFIRM_SECONDS", 0.2)
-    return cli
+    with capture_logs():  # The agents would log to the command's standard output.
+        yield cli
 
 
 async def stop(agents, *names):
@@ -29,11 +30,11 @@ async def stop(agents, *names):
 
 
 @pytest.mark.parametrize("down", [("tundra",), ("tundra", "fjord")])
-async def test_drain_wait_exits_1_if_no_remaining_cluster_received_the_drain(agents, run, down):
+async def test_drain_wait_exits_3_if_no_remaining_cluster_received_the_drain(agents, run, down):
     await stop(agents, *down)
     done = await run(*DRAIN, "--timeout=1s")
-    assert (done.status, "is drained" in done.out) == (1, False)
-    assert "no remaining cluster has confirmed receiving it" in done.err
+    assert (done.status, "is drained" in done.out) == (3, False)
+    assert "clients in tundra may still need fjord" in done.err
 
 
 async def test_drain_wait_succeeds_once_the_only_remaining_cluster_returns(
@@ -59,20 +60,20 @@ async def make_fjord_the_hub(agents):
     await agents.wait_replicated("tundra", "10.40.1.5")
 
 
-@pytest.mark.parametrize(("down", "status"), [((), 0), (("tundra",), 1)])
+@pytest.mark.parametrize(("down", "timed_out"), [((), False), (("tundra",), True)])
 async def test_drain_wait_counts_a_cluster_that_received_the_drain_through_a_hub(
-    agents, run, down, status
+    agents, run, down, timed_out
 ):
     await make_fjord_the_hub(agents)
     await stop(agents, *down)
-    done = await run(*DRAIN, f"--timeout={1 if down else 10}s")
-    assert done.status == status
-    assert "could not confirm tundra" in done.err
+    done = await run(*DRAIN, f"--timeout={1 if down else 10}s", "--output=json")
+    assert (done.status, done.document["timed_out"]) == (3, timed_out)
+    assert "clients in tundra may still need fjord" in done.err
 
 
-@pytest.mark.parametrize(("relayed", "status"), [(True, 0), (False, 1)])
+@pytest.mark.parametrize("relayed", [True, False])
 async def test_drain_wait_through_an_older_agent_requires_a_receipt_only_of_its_peers(
-    agents, run, monkeypatch, relayed, status
+    agents, run, monkeypatch, relayed
 ):
     progress = DrainViews.progress
 
@@ -81,7 +82,8 @@ async def test_drain_wait_through_an_older_agent_requires_a_receipt_only_of_its_
 
     monkeypatch.setattr(DrainViews, "progress", without_receipts)
     await (make_fjord_the_hub(agents) if relayed else stop(agents, "tundra"))
-    assert (await run(*DRAIN, f"--timeout={10 if relayed else 1}s")).status == status
+    done = await run(*DRAIN, f"--timeout={10 if relayed else 1}s", "--output=json")
+    assert (done.status, done.document["timed_out"]) == (3, not relayed)
 
 
 @pytest.mark.parametrize("wait", [(), ("--wait",)])
@@ -89,31 +91,18 @@ async def test_drain_wait_through_an_older_agent_requires_a_receipt_only_of_its_
     ("drained", "heading"),
     [("mesa", "mesa may be only partly drained"), ("tundra", "tundra is drained")],
 )
-async def test_a_drain_that_misses_clients_exits_0_but_is_not_called_complete(
+async def test_a_drain_that_misses_clients_is_not_called_complete(
     agents, run, drained, heading, wait
 ):
     await stop(agents, "tundra")
     done = await run("drain", drained, *wait)
-    assert (done.status, heading in done.out) == (0, True)
+    status = 3 if wait and drained == "mesa" else 0
+    assert (done.status, heading in done.out) == (status, True)
 
 
-@pytest.mark.skipif(not shutil.which("jq"), reason="the guide needs jq")
-@pytest.mark.parametrize(
-    ("impact", "drain", "proceeds"),
-    [
-        ("answer [] [] 0", "answer [] [] 0", True),
-        ("answer [] [] 1", "answer [] [] 0", False),
-        ("answer [{}] [] 0", "answer [] [] 0", False),
-        ("answer [] [] 0", "answer [] [] 1", False),
-        ("answer [] [] 0", "answer [{}] [] 0", False),
-        ("answer [] [] 0", "answer [] [{}] 0", False),
-    ],
-)
-def test_the_removal_guide_stops_at_an_error_or_a_partial_answer(tmp_path, impact, drain, proceeds):
+@pytest.mark.parametrize(("impact", "drain"), [(0, 0), (1, 0), (3, 0), (0, 1), (0, 3)])
+def test_the_removal_guide_stops_at_an_error_or_a_partial_answer(tmp_path, impact, drain):
     block = shell_blocks(GUIDE.read_text("utf-8").partition("## Remove a cluster")[2])[0]
-    commands = f"""
-        answer() {{ printf '{{"unchecked": %s, "unconfirmed": %s}}' "$1" "$2"; return "$3"; }}
-        replicator() {{ if [ "$3" = impact ]; then {impact}; else {drain}; fi; }}
-    """
-    done = subprocess.run(["/bin/sh", "-c", commands + block], cwd=tmp_path, check=False)
-    assert (done.returncode == 0) == proceeds
+    command = f'replicator() {{ [ "$3" = impact ] && return {impact}; return {drain}; }}\n'
+    done = subprocess.run(["/bin/sh", "-c", command + block], cwd=tmp_path, check=False)
+    assert done.returncode == (impact or drain)

@@ -1,4 +1,4 @@
-"""The values of the JSON keys that scripts check after `impact` and `drain --wait`."""
+"""The values of the JSON keys that say why `impact` or `drain --wait` is incomplete."""
 
 import pytest
 from structlog.testing import capture_logs
@@ -34,7 +34,7 @@ async def test_a_stopped_cluster_that_is_not_needed_is_unconfirmed_without_a_tim
 async def test_a_drain_that_reaches_no_remaining_cluster_has_timed_out(agents, run):
     await agents.stop("tundra")
     status, unconfirmed, *flags = outcome(await run(*DRAIN, "--timeout=1s"))
-    assert (status, "tundra" in unconfirmed, flags) == (1, True, [True, True])
+    assert (status, "tundra" in unconfirmed, flags) == (3, True, [True, True])
 
 
 @pytest.fixture(params=[True, False], ids=["probes", "no probes"])

@@ -123,7 +123,7 @@ MISTAKES = {
         "fjord", {"selector": None, "pod": "unready"}, "another controller", "move them"
     ),
     "no-pods": Mistake("mesa", {"pod": None}, "selects no pod in fjord, mesa", "selector", 0),
-    "unready": Mistake("mesa", {"pod": "unready"}, "pods in mesa are not ready", "readiness", 0),
+    "unready": Mistake("mesa", {"pod": "unready"}, "pods in mesa are not ready", "readiness"),
 }
 
 
@@ -284,7 +284,7 @@ async def test_a_missing_service_export_is_named(folder, capsys):
         agents.deploy("fjord", pod="unready", annotations={}, export=True)
         await agents.settle()
         assert not agents.connects(imported=True)
-        await check_report(agents, "is not exported", "in mesa, create a ServiceExport", 0)
+        await check_report(agents, "is not exported", "in mesa, create a ServiceExport", 1)
         agents.deploy("mesa", annotations={}, export=True)
         await check_repaired(agents, imported=True)
 
@@ -372,7 +372,7 @@ async def test_a_spoke_says_what_it_cannot_ask_and_the_hub_names_the_cause(folde
         agents.deploy("fjord", pod="unready")
         agents.deploy("mesa", annotations={})
         await agents.settle()
-        out = await check_report(agents, "pods in fjord are not ready", "readiness", 0)
+        out = await check_report(agents, "pods in fjord are not ready", "readiness", 1)
         assert "not exported by mesa, for a reason that is unknown here" in out
         at_hub = await agents.command("doctor", at="tundra")
         assert "in mesa has ready pods but is not exported" in at_hub.out.splitlines()[0]

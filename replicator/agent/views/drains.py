@@ -13,6 +13,7 @@ from replicator.agent.views.drain_obstacles import is_shadowed, obstacle
 from replicator.agent.views.probe_doubts import ProbeDoubts
 from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.api.schema.impact import (
+    DRAIN,
     EVACUATE,
     LOAD_BALANCER,
     LOAD_BALANCER_CAUSE,
@@ -27,7 +28,7 @@ from replicator.companions.health_services import NO_TAKER
 from replicator.controllers.service_view import ServiceView
 from replicator.errors import UnreachableError
 from replicator.origins import decisions
-from replicator.origins.decisions import FULL_WEIGHT, subject_of
+from replicator.origins.decisions import FULL_WEIGHT, Traffic, subject_of
 from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import moves_local_clients
 from replicator.routing.decide import route
@@ -36,6 +37,7 @@ from replicator.routing.impact import (
     Effect,
     effect_of,
     effect_of_weight,
+    is_lost_with,
     ready_for_clients,
     without,
 )
@@ -50,6 +52,11 @@ _MEMBERS = (
     "other clients move if they use a second Service"
 )
 _LOCAL_MEMBERS = "local StatefulSet members keep their DNS names; give clients a second Service"
+_MOVING = frozenset({Effect.MOVED, Effect.BELOW_MIN_READY})
+
+
+def _drained(traffic: Traffic, what: WhatIf) -> Traffic:
+    return traffic._replace(drained=True, last=what.last, evacuated=what.scenario == EVACUATE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,6 +213,9 @@ class DrainViews:
         cause = self._cause(what, view, output, effect, members_stay=members_stay)
         if cause is not None and effect is not Effect.LOST:
             effect = Effect.IMMOVABLE
+        if members_stay and what.scenario in {DRAIN, EVACUATE} and is_lost_with(cluster, inputs):
+            # Members stay by design, but their clients must have others to turn to.
+            effect = Effect.STRANDED
         if effect is None:
             return None
         active = () if effect is Effect.LOST else after.active
@@ -227,7 +237,13 @@ class DrainViews:
             row["members"] = part.members
             row["members_lose_names"] = not part.endpoints.ready
         doubts.add_to(row, inputs, after)
-        return row
+        has_moved = effect in _MOVING and "members" not in row and self._applies(what, view.key)
+        return None if has_moved else row
+
+    def _applies(self, what: WhatIf, key: ServiceKey) -> bool:
+        """Whether the drain in question is in force already."""
+        traffic = self.imports.inventory.remote_view.rules.traffic(what.cluster, key)
+        return what.scenario in {DRAIN, EVACUATE} and traffic == _drained(traffic, what)
 
     def _inputs(self, what: WhatIf, view: ServiceView, output: Output) -> tuple[Inputs, Inputs]:
         """Return the routing inputs before and after the change."""
@@ -240,12 +256,13 @@ class DrainViews:
         if what.scenario == WEIGHT:
             return of(view, output, {cluster: traffic._replace(weight=FULL_WEIGHT)})[0], now
         named = bool(what.service)
-        # A shadowed drain has moved nobody, and a drain in force must still report lost names.
-        if is_shadowed(self.imports, view.key, output) or (named and cluster in now.members):
+        # A shadowed drain has moved nobody, and a drain in force must still report what it costs.
+        removes_names = named and cluster in now.members
+        is_in_force = self._applies(what, view.key)
+        if is_in_force or removes_names or is_shadowed(self.imports, view.key, output):
             undrained = traffic._replace(drained=False, last=False, evacuated=False)
             now, _ = of(view, output, {cluster: undrained}, names_service=named)
-        drain = traffic._replace(drained=True, last=what.last, evacuated=what.scenario == EVACUATE)
-        return now, of(view, output, {cluster: drain}, names_service=named)[0]
+        return now, of(view, output, {cluster: _drained(traffic, what)}, names_service=named)[0]
 
     def _cause(
         self,

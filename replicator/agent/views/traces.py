@@ -35,7 +35,7 @@ _MISTAKES = {
 def trace_of(reader: FactReader, key: ServiceKey) -> Trace | None:
     """Return why some clients of a service have no working endpoint."""
     traces_by_output = filter(None, map(trace, reader.read(key)))
-    return max(traces_by_output, key=lambda broken: broken.fault, default=None)
+    return max(traces_by_output, key=lambda broken: (broken.fault, broken.unready), default=None)
 
 
 def failover_obstacle(reader: FactReader, key: ServiceKey) -> Trace | None:

@@ -185,7 +185,8 @@ class ChaosWorld(World):
             stderr=asyncio.subprocess.PIPE,
         )
         _, stderr = await asked.communicate()
-        if asked.returncode:
+        # With this code, the decision applies, but no other region is left to tell.
+        if asked.returncode and b"(not_told)" not in stderr:
             raise CheckFailedError(
                 f"{region} could not be forgotten: {stderr.decode(errors='replace')}"
             )

@@ -46,7 +46,7 @@ async def delete_pod(cluster):
 async def test_a_restored_copy_stays_refused_by_a_new_pod_until_it_is_admitted(own_clusters):
     fjord, mesa, copy = own_clusters
     await delete_pod(copy)
-    await fjord.decide("forget", "tundra")
+    await fjord.decide("forget", "tundra", "--yes")
     for cluster, address in (fjord, LOCAL), (mesa, REAL), (copy, COPY):
         await cluster.deploy("cart", address, affinity="none")
     await fjord.routes("cart", LOCAL, REAL)
@@ -71,7 +71,7 @@ async def test_a_restored_copy_stays_refused_by_a_new_pod_until_it_is_admitted(o
 
     await mesa.agent.stop()
     await fjord.agent.wait_ready()
-    await fjord.decide("forget", "mesa")
+    await fjord.decide("forget", "mesa", "--yes")
     await fjord.decide("admit", "mesa")
     await fjord.routes("cart", LOCAL, COPY)
     await fjord.doctor("fjord", without=["refuses"])
@@ -80,7 +80,7 @@ async def test_a_restored_copy_stays_refused_by_a_new_pod_until_it_is_admitted(o
 async def test_an_admitted_cluster_joins_at_weight_zero_and_is_never_ready(own_clusters):
     fjord, _, green = own_clusters
     await delete_pod(green)
-    await fjord.decide("forget", "tundra")
+    await fjord.decide("forget", "tundra", "--yes")
     await fjord.deploy("cart", LOCAL, affinity="none")
     await green.deploy("cart", COPY, affinity="none")
     assert "replicator admit green" in await fjord.decide("weight", "green", "0", exits=2)

@@ -27,7 +27,7 @@ async def test_a_rollback_and_an_upgrade_without_peers_turn_no_drained_endpoint_
     await mesa.deploy(name, READY, UNREADY)
     await mesa.set_pod(f"{name}-1", UNREADY, ready=False)
     await fjord.routes(name, READY, off=[UNREADY])
-    await fjord.decide("drain", "mesa", only, "--last", "--wait")
+    await fjord.decide("drain", "mesa", only, "--last", "--wait", exits=1)
     await fjord.routes(name)
     await mesa.agent.stop()
     await fjord.agent.stop()

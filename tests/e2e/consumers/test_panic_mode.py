@@ -84,7 +84,9 @@ async def test_no_request_reaches_a_cluster_that_is_drained_with_last(fjord, mes
     for number, address in enumerate(FJORD):
         await fjord.set_pod(f"{name}-{number}", address, ready=False)
     await fjord.routes(name, *MESA, off=FJORD)
-    await fjord.decide("drain", "mesa", f"--service={NAMESPACE}/{name}", "--last", "--wait")
+    await fjord.decide(
+        "drain", "mesa", f"--service={NAMESPACE}/{name}", "--last", "--wait", exits=1
+    )
     slices = await slices_without_ready_endpoints(fjord, name)
     assert await through_envoy(slices) == {"fjord": REQUESTS}, "panic mode uses the unready pods"
     explained = (await fjord._cli("explain", f"{NAMESPACE}/{name}/{MESA[0]}"))[1]

@@ -72,7 +72,7 @@ async def test_slices_of_an_unknown_cluster_can_be_drained_and_forgotten(
     await fjord.decide("drain", "atoll")
     await fjord.routes(name, "10.20.0.1", off=["10.60.0.1"])
     await fjord.routes(derived, "10.40.0.1", off=["10.60.0.2"])
-    await fjord.decide("forget", "atoll")
+    await fjord.decide("forget", "atoll", "--yes")
     await fjord.routes(name, "10.20.0.1")
     await fjord.routes(derived, "10.40.0.1")
     await fjord.doctor("fjord", without=["backup"])

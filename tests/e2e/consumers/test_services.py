@@ -154,6 +154,6 @@ async def test_an_evacuation_warns_about_slices_left_by_a_removed_selector(fjord
     try:
         for option in ("--dry-run", "--wait"):
             status, text = await fjord._cli(*evacuate, option, f"--operator={fjord._operator}")
-            assert (status, "Kubernetes stopped updating" in text) == (0, True), text
+            assert (status, "Kubernetes stopped updating" in text) == (1, True), text
     finally:
         await fjord.decide("undrain", "fjord", evacuate[-1])

@@ -90,7 +90,7 @@ async def test_an_evacuation_says_that_a_load_balancer_of_pods_keeps_its_clients
     await mesa.deploy(front, REMOTE)
     await fjord.routes(front, LOCAL, off=[REMOTE])
     assert warning not in await fjord.decide("drain", *subject, "--dry-run")
-    assert warning in await fjord.decide(*evacuate, "--dry-run")
+    assert warning in await fjord.decide(*evacuate, "--dry-run", exits=1)
     assert warning in await fjord.decide(*evacuate)
     await fjord.routes(front, REMOTE, off=[LOCAL])
     await fjord.decide("undrain", *subject)

@@ -152,11 +152,11 @@ def test_undrain_full_weight_and_admit_print_no_expiry(
     assert "until" not in ask(capsys, served, *command, "--for", "1h").out
 
 
-def test_an_unconfirmed_decision_exits_1_only_if_a_peer_is_late(
+def test_an_unconfirmed_decision_exits_3_without_links_and_1_if_a_peer_is_late(
     capsys: Capture, served: ServedViews
 ) -> None:
     served.views.told, served.views.untold = [], ["fjord", "tundra"]
-    assert ask(capsys, served, "forget", "mesa", "--yes").status == 0
+    assert ask(capsys, served, "forget", "mesa", "--yes").status == 3
     served.views.late = ["tundra"]
     done = ask(capsys, served, "forget", "mesa", "--yes")
     assert done.status == 1

@@ -35,7 +35,7 @@ def test_diff_compares_signed_bytes_and_reports_edited_fields(
     for row in edited["entries"]:
         row |= {"tag": "mesa:1", "element": 5, "op": []}
     done = run_diff(capsys, tmp_path, original, edited)
-    assert (done.status, "other.json was edited" in done.err) == (0, True)
+    assert (done.status, "other.json was edited" in done.err) == (3, True)
     assert done.out.endswith("agree in the part that was compared.\n")
 
 
@@ -73,13 +73,17 @@ EDITS = {
 
 @pytest.mark.parametrize("edit", EDITS)
 def test_diff_reports_a_single_edit_in_any_part_of_a_snapshot(capsys, tmp_path, edit):
-    original = SignedClusterset().document()
+    fleet = SignedClusterset()
+    original = fleet.taken_now()
     edited = copy.deepcopy(original)
     EDITS[edit](edited)
     done = run_diff(capsys, tmp_path, original, edited)
     assert "other.json was edited" in done.err
     assert "one.json was edited" not in done.err
-    assert run(capsys, "snapshot", "verify", tmp_path / "other.json").status == 1
+    (tmp_path / "ca.crt").write_bytes(fleet.bundle())
+    bundle = f"--trust-bundle={tmp_path / 'ca.crt'}"
+    assert run(capsys, "snapshot", "verify", tmp_path / "one.json", bundle).status == 0
+    assert run(capsys, "snapshot", "verify", tmp_path / "other.json", bundle).status == 1
 
 
 def test_diff_of_a_reordered_snapshot_decodes_each_entry_once_and_finds_no_edit(capsys, tmp_path):

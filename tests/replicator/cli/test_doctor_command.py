@@ -69,7 +69,7 @@ def test_an_invalid_response_from_one_cluster_does_not_break_doctor_or_lag(
 ) -> None:
     with ServedViews(InvalidTundraViews(body)) as served:
         doctor = run(capsys, "doctor", "--agent", served.address, "-o", form)
-        assert doctor.status == 1
+        assert doctor.status == 3
         assert "no answer: invalid response" in doctor.out
         lag = run(capsys, "lag", "--agent", served.address, "-o", form)
         assert lag.status == 0

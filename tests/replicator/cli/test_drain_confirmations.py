@@ -38,6 +38,7 @@ def test_an_unconfirmed_cluster_is_awaited_only_if_it_may_still_write(answers, r
     assert after(rounds, told=["rest"]).result() == {
         "confirmed": ["hub", "old"],
         "unconfirmed": [{"cluster": "rest", "reason": reason}],
+        "unfinished": ["rest"] if awaited and answers else [],
         "timed_out": awaited,
         "reached_nobody": False,
     }

@@ -32,8 +32,10 @@ def test_envoy_gets_the_named_port_without_endpoints_that_are_turned_off(export)
     assert done.document["resources"][0]["cluster_name"] == "shop/cart/http"
 
 
-def test_a_service_without_endpoints_gets_an_empty_assignment(export):
-    assert ports(export("envoy", "shop/gone")) == []
+def test_a_service_without_endpoints_gets_an_empty_assignment(capsys, served):
+    served.views.items = []
+    served.views.service_rows = [{"namespace": "shop", "service": "cart", "clusters": []}]
+    assert ports(run(capsys, "export", "envoy", "shop/cart", "--agent", served.address)) == []
 
 
 def test_envoy_export_with_an_ambiguous_port_or_service_exits_0_with_a_warning(export):

@@ -28,8 +28,6 @@ def served():
         ("watch --cluster", "fjrod", "fjord"),
         ("watch -n", "shpo", "shop"),
         ("watch", "shop/crat", "shop/cart"),
-        ("export envoy", "shop/crat", "shop/cart"),
-        ("export prometheus", "shpo/cart", "shop/cart"),
         ("release tundra --service", "shop/crat", "shop/cart"),
     ],
 )

@@ -88,7 +88,8 @@ async def test_a_command_warns_until_its_rule_is_added(folder, capsys, monkeypat
         kubectl = Kubectl(agents, monkeypatch)
         await agents.settle()
         done = await kubectl.run(*words)
-        assert (done.status, NAMED in done.out) == (0, True), done.out
+        predicts = words[0] in {"impact", "drain"}
+        assert (done.status, NAMED in done.out) == (int(predicts), True), done.out
         [printed] = (line for line in done.out.splitlines() if "spec.egress of front/out: " in line)
         rule = json.loads(printed.partition("front/out: ")[2])
         report = (await kubectl.run(*words, "-o", "json")).document["network_policies"]

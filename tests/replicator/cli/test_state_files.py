@@ -12,6 +12,8 @@ from tests.replicator.api.signed_snapshots import STAMP, SignedClusterset
 from tests.replicator.cli.command import run
 from tests.support.decisions import decision
 
+FLEET = SignedClusterset()
+
 
 @pytest.fixture
 def save(tmp_path):
@@ -21,6 +23,12 @@ def save(tmp_path):
         return path
 
     return write
+
+
+@pytest.fixture
+def verify(capsys, save):
+    bundle = save(FLEET.bundle().decode())
+    return lambda file: run(capsys, "snapshot", "verify", file, "--trust-bundle", bundle)
 
 
 @pytest.fixture
@@ -38,8 +46,8 @@ def addresses_of_mesa(done):
 
 @pytest.mark.parametrize("form", ["json", "yaml"])
 @pytest.mark.parametrize("inputs", ["snapshot", "encoded", "snapshot encoded"])
-def test_every_file_command_reads_the_output_of_merge(inputs, form, capsys, save, encode):
-    files = {"snapshot": save(SignedClusterset().document())}
+def test_every_file_command_reads_the_output_of_merge(inputs, form, capsys, save, encode, verify):
+    files = {"snapshot": save(FLEET.taken_now())}
     files["encoded"] = encode(STAMP + 99, "10.40.0.1")
     first = run(capsys, "snapshot", "merge", *map(files.get, inputs.split()), "-o", form)
     merged = save(first.out)
@@ -47,7 +55,7 @@ def test_every_file_command_reads_the_output_of_merge(inputs, form, capsys, save
     assert "10.40.0.1" in run(capsys, "snapshot", "show", merged, "-o", "wide").out
     assert "10.40.0.1" in run(capsys, "plan", merged, "--cluster", "visitor").out
     assert "same state" in run(capsys, "diff", merged, files[inputs.split()[0]]).out
-    verified = run(capsys, "snapshot", "verify", merged)
+    verified = verify(merged)
     is_signed = inputs == "snapshot"
     assert verified.status == (0 if is_signed else 2)
     assert is_signed or "snapshot show" in verified.err
@@ -62,7 +70,7 @@ def test_the_merge_of_an_earlier_releases_snapshot_verifies(release, capsys, sav
 
 @pytest.mark.parametrize(("at", "kept"), [(STAMP + 2, "10.40.0.1"), (STAMP + 3, "10.40.0.2")])
 def test_encoded_endpoints_replace_a_snapshots_only_if_newer(at, kept, capsys, save, encode):
-    files = save(SignedClusterset().document()), encode(at, "10.40.0.2")
+    files = save(FLEET.document()), encode(at, "10.40.0.2")
     for order in (files, files[::-1]):
         done = run(capsys, "snapshot", "merge", *order)
         assert addresses_of_mesa(done) == [kept]
@@ -78,7 +86,7 @@ def test_a_loose_entry_survives_only_if_newer_than_its_clusters_copy(
 
 
 def test_diff_of_a_snapshot_and_encoded_endpoints_says_that_it_is_partial(capsys, save, encode):
-    files = save(SignedClusterset().document()), encode(1, "10.40.0.1")
+    files = save(FLEET.document()), encode(1, "10.40.0.1")
     done = run(capsys, "diff", *files)
     assert "same state" not in done.out
     assert done.error.startswith("only endpoints of mesa are compared")
@@ -100,22 +108,32 @@ def test_merge_drops_the_loose_entries_of_a_forgotten_cluster(capsys, save, enco
 
 
 def test_merge_rejects_snapshots_of_different_clustersets(capsys, save):
-    document = SignedClusterset().document()
+    document = FLEET.document()
     done = run(capsys, "snapshot", "merge", save(document), save(document | {"clusterset": "b"}))
     assert done.status == 2
     assert "different clustersets" in done.error
 
 
 @pytest.mark.parametrize("command", ["show", "verify", "merge"])
-def test_kubernetes_objects_get_an_error_that_names_encode(command, capsys, save):
-    assert "replicator encode" in run(capsys, "snapshot", command, save(manifest("10.1.0.1"))).error
+def test_kubernetes_objects_get_an_error_that_names_encode(command, capsys, save, verify):
+    file = save(manifest("10.1.0.1"))
+    done = verify(file) if command == "verify" else run(capsys, "snapshot", command, file)
+    assert "replicator encode" in done.error
+
+
+def test_a_snapshot_from_another_ca_never_verifies(capsys, save, verify):
+    foreign = save(SignedClusterset().taken_now())
+    assert verify(save(FLEET.taken_now())).status == 0
+    assert verify(foreign).status == 1
+    unchecked = run(capsys, "snapshot", "verify", foreign)
+    assert (unchecked.status, unchecked.out, "--trust-bundle" in unchecked.err) == (2, "", True)
 
 
 @pytest.mark.parametrize(("kept", "problem"), [((), "no signed state"), (("tundra",), "of mesa")])
-def test_verify_fails_without_the_exporting_clusters_state(kept, problem, capsys, save):
-    document = SignedClusterset().document() | {"entries": [], "items": []}
+def test_verify_fails_without_the_exporting_clusters_state(kept, problem, save, verify):
+    document = FLEET.document() | {"entries": [], "items": []}
     document["origins"] = [row for row in document["origins"] if row["cluster"] in kept]
-    done = run(capsys, "snapshot", "verify", save(document))
+    done = verify(save(document))
     assert done.status == 1
     assert problem in done.err
 

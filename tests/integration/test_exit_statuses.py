@@ -1,0 +1,144 @@
+"""A command exits with 0 if its answer is complete and good, 1 if bad, and 3 if incomplete."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+
+from testbed.virtual.agent_harness import AgentHarness
+from testbed.virtual.modelled_clusters import GLOBAL
+from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.clustersets import as_operator, cart_in_mesa
+
+CLUSTERS = ("east", "west", "south", "north")
+WAIT = "drain west --wait --timeout=1s"
+CHECKS = ("impact west", "drain west --dry-run", WAIT)
+
+
+@pytest.fixture
+def clusterset(tmp_path, capsys, monkeypatch):
+    """Returns a context whose clusters all run cart. With ``hub``, only that one is dialled."""
+
+    @asynccontextmanager
+    async def running(names=CLUSTERS, hub=None):
+        async with AgentHarness(tmp_path, names, capsys) as agents:
+            as_operator(agents, monkeypatch)
+            agents.unlisted = set(names) - {hub} if hub else set()
+            agents.deploy_everywhere("cart")
+            await agents.settle()
+            yield agents
+
+    return running
+
+
+async def statuses(agents, *commands, at="east"):
+    return [(await agents.command(*command.split(), at=at)).status for command in commands]
+
+
+@in_virtual_time
+async def test_a_cluster_that_no_client_needs_passes_every_check(clusterset):
+    async with clusterset() as agents:
+        assert await statuses(agents, "doctor", *CHECKS) == [0, 0, 0, 0]
+
+
+@pytest.mark.parametrize("stopped", [(), ("south",)], ids=["complete", "incomplete"])
+@in_virtual_time
+async def test_a_service_that_only_the_cluster_serves_fails_every_check(clusterset, stopped):
+    async with clusterset() as agents:
+        agents.deploy("west", "pay")
+        await agents.settle()
+        for name in stopped:
+            await agents.stop(name)
+        assert await statuses(agents, *CHECKS) == [1, 1, 1]
+        assert await statuses(agents, f"{WAIT} --last", f"{WAIT} --service=shop/cart") == [
+            1,
+            3 if stopped else 0,
+        ]
+
+
+@pytest.mark.parametrize("names", [CLUSTERS[:3], CLUSTERS], ids=["three", "four"])
+@in_virtual_time
+async def test_a_cluster_whose_agent_is_down_makes_every_check_incomplete(clusterset, names):
+    async with clusterset(names) as agents:
+        await agents.stop("south")
+        for command in CHECKS:
+            done = await agents.command(*command.split(), at="east")
+            assert done.status == 3
+            assert "south" in done.err.splitlines()[-1]
+
+
+@in_virtual_time
+async def test_the_cluster_that_is_drained_or_predicted_to_fail_may_be_dead(clusterset):
+    async with clusterset() as agents:
+        await agents.stop("west")
+        assert await statuses(agents, *CHECKS) == [0, 0, 0]
+
+
+@in_virtual_time
+async def test_an_edge_site_is_told_to_ask_a_hub_and_its_listings_still_succeed(clusterset):
+    async with clusterset(hub="north") as agents:
+        for command in ("doctor", *CHECKS):
+            done = await agents.command(*command.split(), at="east")
+            assert (done.status, "hub" in done.out + done.err) == (3, True), command
+        assert await statuses(agents, "lag", "clusters", "services", "endpoints") == [0] * 4
+        assert await statuses(agents, "doctor", *CHECKS, at="north") == [0] * 4
+
+
+@pytest.mark.parametrize("command", ["drain west", "undrain west", "weight west 50", "stale keep"])
+@in_virtual_time
+async def test_a_decision_at_an_agent_without_links_applies_but_is_incomplete(clusterset, command):
+    async with clusterset() as agents:
+        agents.cut_links("east")
+        await agents.clock.sleep(30)
+        done = await agents.command(*command.split(), at="east")
+        assert (done.status, "no other cluster has confirmed" in done.err) == (3, True)
+        assert agents["east"].views.operations.decisions()
+
+
+@in_virtual_time
+async def test_forget_without_a_terminal_changes_nothing_unless_it_is_confirmed(clusterset):
+    async with clusterset() as agents:
+        done = await agents.command("forget", "west", at="east")
+        assert (done.status, "--yes" in done.error) == (2, True)
+        assert not agents["east"].views.operations.decisions()
+        assert await statuses(agents, "forget west --yes") == [0]
+
+
+@pytest.mark.parametrize("command", ["envoy shop/crat/http", "prometheus shop/crat"])
+@in_virtual_time
+async def test_export_prints_no_file_for_an_unknown_service(tmp_path, capsys, command):
+    async with cart_in_mesa(tmp_path, capsys) as agents:
+        agents.deploy("mesa", pod=None)
+        await agents.settle()
+        done = await agents.command("export", *command.split())
+        assert (done.status, done.out) == (2, "")
+        assert "did you mean shop/cart?" in done.error
+        scaled_to_zero = await agents.command("export", *command.replace("crat", "cart").split())
+        assert (scaled_to_zero.status, "10." in scaled_to_zero.out) == (0, False)
+
+
+@pytest.mark.parametrize(
+    ("pod", "excluded_pod", "status"),
+    [("unready", None, 1), ("unready", "ready", 1), (None, None, 0)],
+)
+@in_virtual_time
+async def test_unready_pods_fail_the_checks_without_a_page_and_zero_replicas_pass(
+    tmp_path, capsys, pod, excluded_pod, status
+):
+    async with cart_in_mesa(tmp_path, capsys, ("fjord", "mesa", "tundra")) as agents:
+        agents.deploy("fjord", pod=None, annotations=GLOBAL | {"replicator.dev/failover": "mesa"})
+        agents.deploy("mesa", pod=pod)
+        agents.deploy("tundra", pod=excluded_pod)
+        await agents.settle(15)
+        assert await statuses(agents, "doctor", "status", at="fjord") == [status, status]
+        assert await statuses(agents, "explain shop/cart", at="fjord") == [1]
+        assert 'state="unserved"' not in agents["fjord"].views.metrics().decode()
+
+
+@in_virtual_time
+async def test_export_gives_an_empty_file_for_a_directory_that_is_scaled_to_zero(clusterset):
+    async with clusterset(CLUSTERS[:2]) as agents:
+        for name in agents.names:
+            agents.deploy(name, nodes=())
+        await agents.settle()
+        done = await agents.command("export", "prometheus", "shop/cart", at="east")
+        assert (done.status, done.document) == (0, [])
