@@ -125,7 +125,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
             failover.prober,
             families,
         ),
-        drains=DrainViews(imports, replica.decisions, families),
+        drains=DrainViews(imports, replica.decisions, families, failover.prober),
         census=NoCensus(source_directory=config.source.kind == "directory")
         if connections is None
         else connections.census,

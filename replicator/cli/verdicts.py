@@ -56,6 +56,10 @@ def prediction_error(
         message = f"without {what.cluster}, the clients of {services} have no endpoints"
         cure = "start or promote a pod in another cluster"
         return CheckFailedError(message, cure=cure, code="clients_fail")
+    if services := _names(row for row in prediction["items"] if row.get("no_backup")):
+        message = f"without {what.cluster}, the clients of {services} use pods that fail probes"
+        cure = "repair that backup; `replicator explain NAMESPACE/SERVICE` shows its fault"
+        return CheckFailedError(message, cure=cure, code="clients_fail")
     if services := staying(prediction):
         message = f"clients of {services} stay on {what.cluster}"
         cure = "the output gives the causes"

@@ -52,14 +52,21 @@ def ready_for_clients(inputs: Inputs, parts: Iterable[ClusterRoute]) -> int:
     return min(used or counts.values(), default=0)
 
 
-def is_needed(cluster: str, working: set[str], providers: Iterable[tuple[str, ...]]) -> bool:
-    """Whether losing ``cluster`` would leave a port or IP family of a service without endpoints.
+def needed_clusters(
+    in_use: Iterable[str], working: set[str], providers: Iterable[tuple[str, ...]]
+) -> set[str]:
+    """Return the clusters ``in_use`` whose loss would leave a port or IP family without endpoints.
 
     ``working`` names the clusters that can serve. ``providers`` lists, for each port and family,
     the clusters with ready endpoints.
     """
-    others = working - {cluster}
-    return not others or any(cluster in names and others.isdisjoint(names) for names in providers)
+    used = set(in_use)
+    needed = set[str]()
+    for names in (used | working, *providers):
+        serving = working.intersection(names)
+        if len(serving) <= 1:
+            needed.update(serving or names)
+    return needed & used
 
 
 def effect_of(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effect | None:
@@ -74,7 +81,8 @@ def effect_of(cluster: str, inputs: Inputs, before: Route, after: Route) -> Effe
         last_resort = after.clusters[cluster].reason in _SET_ASIDE
         return Effect.STRANDED if last_resort else Effect.IMMOVABLE
     working = {name for name in after.active if after.clusters[name].reason not in _FAILING}
-    if is_needed(cluster, working, providers_of(inputs, demands_of(inputs, groups_of(inputs))[0])):
+    demands, _ = demands_of(inputs, groups_of(inputs))
+    if needed_clusters([cluster], working, providers_of(inputs, demands)):
         return Effect.LOST
     return Effect.BELOW_MIN_READY if after.summary.below_min_ready else Effect.MOVED
 

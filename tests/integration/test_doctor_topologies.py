@@ -11,7 +11,9 @@ from tests.integration.diagnoses import blamed, causes_at
 
 @pytest.mark.parametrize("lost", ["hub", "west"])
 @in_virtual_time
-async def test_a_cluster_behind_a_hub_makes_doctor_incomplete_until_it_is_lost(folder, capsys, lost):
+async def test_a_cluster_behind_a_hub_is_unchecked_until_it_is_lost(
+    folder, capsys, lost
+):
     async with AgentHarness(folder, ("hub", "east", "west"), capsys, probes=True) as agents:
         agents.unlisted = {"east", "west"}  # They dial only the hub, which dials nobody.
         await agents.settle()
@@ -27,12 +29,12 @@ async def test_a_cluster_behind_a_hub_makes_doctor_incomplete_until_it_is_lost(f
 
 @pytest.mark.slow
 @in_virtual_time
-async def test_a_healthy_overlay_exits_with_0(folder, capsys, monkeypatch):
+async def test_a_healthy_overlay_has_no_fault_but_is_incomplete(folder, capsys, monkeypatch):
     for name, value in {"MESH_CLUSTERS": 2, "NEAR": 0, "FAR": 0}.items():
         monkeypatch.setattr(topology, name, value)
     async with healthy_clusterset(folder, capsys, [f"c{number}" for number in range(6)]) as agents:
         results = [await agents.command("doctor", at=name) for name in agents.names]
-    assert {done.status for done in results} == {0}
+    assert all(done.status == (3 if "not checked" in done.out else 0) for done in results)
     assert any("not checked" in done.out for done in results)
 
 

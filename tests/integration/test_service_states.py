@@ -409,7 +409,7 @@ async def test_port_that_the_pods_gained_before_their_deletion_pages(world, pods
     change_spec(world, ports=ports)
     declare_admin_port(world, HOME, 9090)
     await world.clock.sleep(15)
-    assert await states(world) == {}
+    assert await states(world) == {("no_backup", "shop/cart"): 1}
     world.scale(HOME, "cart", 0)
     await world.clock.sleep(15)
     assert await states(world) == {("unserved", "shop/cart"): 1}
@@ -690,15 +690,13 @@ async def test_only_service_of_a_cluster_that_refuses_pages_only_after_a_loss(
     assert await states(world) == {(state, "shop/cart"): 1}
 
 
-@pytest.mark.parametrize(
-    ("dead_in", "expected"), [(["c1"], {}), (["c1", "c2"], {("not_ready", "shop/cart"): 1})]
-)
+@pytest.mark.parametrize(("dead_in", "state"), [(["c1"], "no_backup"), (["c1", "c2"], "not_ready")])
 @on_clusters(3)
-async def test_dead_port_warns_only_if_no_cluster_in_use_serves_it(world, dead_in, expected):
+async def test_dead_port_is_not_ready_only_if_no_cluster_in_use_serves_it(world, dead_in, state):
     world.deploy("cart", {"c1": 2, "c2": 2}, {"affinity": "none"})
     for cluster in world.names:
         declare_admin_port(world, cluster, 9090)
     await world.begin(settle=40)
     world.refusing |= {(cluster, "cart", 8080) for cluster in dead_in}
     await world.clock.sleep(60)
-    assert await states(world) == expected
+    assert await states(world) == {(state, "shop/cart"): 1}

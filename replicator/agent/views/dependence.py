@@ -9,35 +9,22 @@ from clusters.model import Endpoint, ServiceKey
 from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.router import Router
 from replicator.probing.ports import probed_numbers
-from replicator.routing.impact import is_needed
-from replicator.routing.model import Cause, DataPath, Reachability, VerdictScope
+from replicator.routing.doubts import Doubts
+from replicator.routing.impact import needed_clusters
+from replicator.routing.model import DataPath, Reachability, VerdictScope
 
 
-def without_alternative(router: Router) -> dict[str, set[ServiceKey]]:
+def without_alternative(router: Router, doubts: Doubts) -> dict[str, set[ServiceKey]]:
     """Return, by cluster, the services that use it and could use no other that works."""
-    paths = router.paths
-    poor = {name for name, path in paths.items() if path.cause is Cause.NO_ANSWER}
-    lossy = {name: path.loss for name, path in paths.items() if path.loss.percent}
-    failing = {
-        (name, scope.service)
-        for name, path in paths.items()
-        for scope in path.verdicts
-        if scope.service and not scope.address
-    }
     services_by_cluster = defaultdict[str, set[ServiceKey]](set)
     for key, summaries in router.summaries.items():
         for summary in summaries.values():
-            working = [
-                name
-                for name in (*summary.active, *summary.standby)
-                if name not in summary.causes and name not in summary.failing_members
-                if name not in poor and (name, key) not in failing
-                if name not in lossy or not lossy[name].affects(key)
-            ]
-            for name in summary.active:
-                movable = name not in summary.members
-                if movable and is_needed(name, set(working), summary.providers):
-                    services_by_cluster[name].add(key)
+            usable = {*summary.active, *summary.standby}
+            usable.difference_update(summary.causes, summary.failing_members)
+            working = doubts.fit(key, usable, summary.active)
+            movable = set(summary.active).difference(summary.members)
+            for name in needed_clusters(movable, working, summary.providers):
+                services_by_cluster[name].add(key)
     return services_by_cluster
 
 

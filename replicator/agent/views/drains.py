@@ -11,6 +11,7 @@ from clusters.reading.global_service import TARGETS_BACKEND_PODS
 from replicator.agent.import_pipeline import ImportPipeline
 from replicator.agent.views.drain_obstacles import is_shadowed, obstacle
 from replicator.agent.views.probe_doubts import ProbeDoubts
+from replicator.agent.views.probed_ports import doubts_of
 from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.api.schema.impact import (
     DRAIN,
@@ -29,6 +30,7 @@ from replicator.controllers.service_view import ServiceView
 from replicator.errors import UnreachableError
 from replicator.origins import decisions
 from replicator.origins.decisions import FULL_WEIGHT, Traffic, subject_of
+from replicator.probing.prober import Prober
 from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import moves_local_clients
 from replicator.routing.decide import route
@@ -55,6 +57,13 @@ _LOCAL_MEMBERS = "local StatefulSet members keep their DNS names; give clients a
 _MOVING = frozenset({Effect.MOVED, Effect.BELOW_MIN_READY})
 
 
+def _is_meant_to_move(what: WhatIf, view: ServiceView, output: Output) -> bool:
+    """Whether a change concerns these clients. Most of a cluster's own ones stay in a drain."""
+    if what.cluster != view.cluster or what.scenario == EVACUATE:
+        return True
+    return output is Output.DISCOVERY or (output is Output.XDS and what.scenario == WEIGHT)
+
+
 def _drained(traffic: Traffic, what: WhatIf) -> Traffic:
     return traffic._replace(drained=True, last=what.last, evacuated=what.scenario == EVACUATE)
 
@@ -66,6 +75,7 @@ class DrainViews:
     imports: ImportPipeline
     decisions: Decisions
     families: Callable[[], UnverifiedFamilies | None] = lambda: None
+    prober: Prober | None = None
 
     def impact(self, what: WhatIf, after: str) -> Impact:
         """Return the affected services among the next :data:`PAGE` that sort after ``after``."""
@@ -83,7 +93,7 @@ class DrainViews:
         if local and what.scenario == OUTAGE:
             keys = []  # the clients go down with their cluster
         path = router.reported_path(what.cluster)
-        doubts = ProbeDoubts(router.paths, self.families())
+        doubts = ProbeDoubts(doubts_of(router, self.prober), self.families())
         return {
             "items": [row for key in keys for row in self._prediction(what, key, doubts)],
             "next": str(keys[-1]) if len(keys) == PAGE else None,
@@ -194,10 +204,8 @@ class DrainViews:
         self, what: WhatIf, view: ServiceView, output: Output, doubts: ProbeDoubts
     ) -> ImpactRow | None:
         cluster = what.cluster
-        if cluster == view.cluster and what.scenario != EVACUATE:
-            weighted = output is Output.XDS and what.scenario == WEIGHT
-            if output is not Output.DISCOVERY and not weighted:
-                return None  # These local clients are not meant to move.
+        if not _is_meant_to_move(what, view, output):
+            return None
         inputs, changed = self._inputs(what, view, output)
         weight = FULL_WEIGHT
         if cluster in changed.conditions:
@@ -237,8 +245,10 @@ class DrainViews:
             row["members"] = part.members
             row["members_lose_names"] = not part.endpoints.ready
         doubts.add_to(row, inputs, after)
-        has_moved = effect in _MOVING and "members" not in row and self._applies(what, view.key)
-        return None if has_moved else row
+        if effect in _MOVING:
+            doubts.add_unfit_backups(row, cluster, before, after)
+        is_harmless = effect in _MOVING and row.keys().isdisjoint(("members", "no_backup"))
+        return None if is_harmless and self._applies(what, view.key) else row
 
     def _applies(self, what: WhatIf, key: ServiceKey) -> bool:
         """Whether the drain in question is in force already."""

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 
 from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.api.schema.impact import FamilyDoubt, ImpactRow
 from replicator.formats.routing import FamilyState
 from replicator.routing.demands import ready_by_family
-from replicator.routing.model import Cause, DataPath, Inputs, Route
+from replicator.routing.doubts import Doubts
+from replicator.routing.model import Inputs, Route
 
 _FAILING = {FamilyState.NEVER_ACCEPTED, FamilyState.PORT_NEVER_ACCEPTED}
 
@@ -18,7 +18,7 @@ _FAILING = {FamilyState.NEVER_ACCEPTED, FamilyState.PORT_NEVER_ACCEPTED}
 class ProbeDoubts:
     """The probe results at the time of one prediction."""
 
-    paths: Mapping[str, DataPath]
+    doubts: Doubts
     families: UnverifiedFamilies | None
 
     def add_to(self, row: ImpactRow, inputs: Inputs, after: Route) -> None:
@@ -36,14 +36,22 @@ class ProbeDoubts:
                 row.setdefault("unverified_families", []).append(doubt)
 
     def _fails_probes(self, cluster: str, after: Route) -> bool:
-        if (path := self.paths.get(cluster)) is None:
-            return False
         if after.clusters[cluster].unreachable_nodes:
             return True
         if self.families and after.key in self.families.cannot_probe(cluster):
             return False
-        has_verdict = any(scope.service == after.key for scope in path.verdicts)
-        return has_verdict or path.cause is Cause.NO_ANSWER
+        return bool(self.doubts.about(cluster, after.key))
+
+    def add_unfit_backups(self, row: ImpactRow, leaving: str, before: Route, after: Route) -> None:
+        """Mark a row whose clients move to where probes say that they would do worse."""
+        if self.doubts.never_accepted(leaving, after.key):
+            return  # Probes that are blocked wherever clients go prove nothing.
+        fit = self.doubts.fit(after.key, after.active, before.active)
+        unfit = set(after.active) - fit
+        # Beside a fit cluster, one that the clients use already makes nothing worse.
+        if unfit.difference(before.active) or not fit:
+            row["no_backup"] = True
+            row["failing_probes"] = sorted(unfit.union(row.get("failing_probes", ())))
 
     def _unverified(self, cluster: str, inputs: Inputs, after: Route) -> dict[str, FamilyState]:
         """Leave out a family whose clients go elsewhere, as each has its own route."""

@@ -17,6 +17,7 @@ from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
 from replicator.agent.views.member_routes import members_by_cluster
+from replicator.agent.views.probed_ports import doubts_of
 from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.service_planner import ServicePlanner
@@ -124,7 +125,9 @@ class RoutingReport:
         )
         clusters = self.planner.inventory.remote_clusters()
         restrictions = self._restrictions()
-        sole = without_alternative(self.planner.router)
+        router = self.planner.router
+        prober = self.families.prober if self.families else None
+        sole = without_alternative(router, doubts_of(router, prober))
         routes = [(key, summary) for key, _, summary in served]
         left = smallest_remainders(routes)
         return {

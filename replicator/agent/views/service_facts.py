@@ -17,6 +17,7 @@ from clusters.reading.opt_in import BAD_ANNOTATION, EXPORT_ANNOTATION, GLOBAL_AN
 from clusters.settings import ExportMode
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.views.failed_opt_ins import REASONS, FailedOptIns
+from replicator.agent.views.probed_ports import doubts_of
 from replicator.api.schema.explain import OptInKeys
 from replicator.config import Config
 from replicator.controllers.coverage_gaps import uses_of
@@ -55,6 +56,7 @@ class FactReader:
         self.failing = set() if writer is None else writer.all_blocked()
         self.waiting = {} if writer is None else writer.waiting
         remote_view = self._inventory.remote_view
+        self.doubts = doubts_of(self.planner.router, prober)
         self.update_indexes()
         self._clusters = sorted([self._here, *self._inventory.remote_clusters()])
         self._known = {self._here, *remote_view.heard_at(), *self._inventory.written_clusters()}

@@ -19,7 +19,9 @@ from replicator.agent.views.routing_report import has_fault
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import Survey, failover_obstacle, trace_of
 from replicator.diagnosis.steps import Step, Trace
-from replicator.routing.model import Cause, Reason, Route, RouteOutcome, Summary, VerdictScope
+from replicator.routing.doubts import Doubt
+from replicator.routing.impact import needed_clusters
+from replicator.routing.model import Cause, Reason, Route, RouteOutcome, Summary
 from replicator.routing.uses import Use
 
 MAX_NAMED = 1000
@@ -74,13 +76,7 @@ class ServiceStates:
         self._planner = reader.planner
         self._router = reader.planner.router
         self._usual_gaps = usual_gaps
-        self._dead_ports = {
-            (cluster, scope.service)
-            for cluster, path in self._router.paths.items()
-            for scope, verdict in path.verdicts.items()
-            if scope.port and verdict.unreachable
-        }
-        """Each cluster and service with a port that has stopped answering beside a working one."""
+        self._doubts = reader.doubts
         self.found: dict[ServiceKey, ServiceState] = {}
 
     def examine(self) -> Iterator[None]:
@@ -160,7 +156,7 @@ class ServiceStates:
             is_dark = all(self._is_unverified(name) for name in route.active)
             pages = is_dark and self._has_failed_over(key, route)
             return ServiceState.UNVERIFIED if pages else ServiceState.UNPROVEN
-        if all((name, key) in self._dead_ports for name in route.active):
+        if all(Doubt.DEAD_PORT in self._doubts.about(name, key) for name in route.active):
             return ServiceState.NOT_READY  # No page, because a closed metrics port looks the same.
         return ServiceState.NO_BACKUP if self._lacks_backup(key, route) else None
 
@@ -176,10 +172,8 @@ class ServiceStates:
 
     def _never_answers(self, cluster: str, key: ServiceKey) -> bool:
         """Whether a service is probed in a remote cluster, and no probe of it succeeds."""
-        path = self._router.paths.get(cluster)
-        if path is None or cluster == self._router.local_cluster:
-            return False
-        fails = path.cause is Cause.NO_ANSWER or VerdictScope(service=key) in path.verdicts
+        is_remote = cluster != self._router.local_cluster
+        fails = is_remote and Doubt.SERVICE in self._doubts.about(cluster, key)
         return fails and self._reader.is_probed(cluster, key)
 
     def _has_failed_over(self, key: ServiceKey, route: Summary) -> bool:
@@ -201,14 +195,12 @@ class ServiceStates:
         return local.export is not None and not only_has_clients
 
     def _lacks_backup(self, key: ServiceKey, route: Summary) -> bool:
-        working = 0
-        has_unfit = bool(route.unfit)
-        for name in (*route.active, *route.standby, *route.reserves):
-            if self._never_answers(name, key):
-                has_unfit = True
-            elif (working := working + 1) > 1:
-                return False
-        return has_unfit
+        """Whether the clients depend on one cluster, although others have pods for them."""
+        usable = {*route.active, *route.standby, *route.reserves}
+        if len(usable) == 1 and not route.unfit:
+            return False
+        working = self._doubts.fit(key, usable, route.active)
+        return bool(needed_clusters(route.active, working, route.providers))
 
     def _needs_trace(self, key: ServiceKey) -> bool:
         """Rule out the services whose state is known, and those that are scaled to zero."""

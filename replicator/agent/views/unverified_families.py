@@ -22,6 +22,7 @@ class UnverifiedFamilies:
     """Reads the probe results at one instant. Create one for each response."""
 
     def __init__(self, prober: Prober, router: Router, can_send: CanSend) -> None:
+        self.prober = prober
         self._monitors = prober.monitors
         self._router = router
         self._can_send = can_send

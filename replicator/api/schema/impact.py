@@ -49,6 +49,7 @@ class ImpactRow(TypedDict):
     the cluster's pods that have DNS names of their own, and `members_lose_names` means that the
     change removes those names. The output load-balancer stands for a load balancer that targets
     the pods of a Service with a backend. `ready` counts a dual-stack pod once, as min-ready does.
+    `no_backup` means that clients move, but to pods that lose packets or fail on a port in use.
     """
 
     namespace: str
@@ -62,6 +63,7 @@ class ImpactRow(TypedDict):
     cause: NotRequired[str]
     failing_probes: NotRequired[list[str]]
     unverified_families: NotRequired[list[FamilyDoubt]]
+    no_backup: NotRequired[bool]
     members: NotRequired[int]
     members_lose_names: NotRequired[bool]
 

@@ -1,0 +1,58 @@
+"""Reads from the prober which ports of a service have ever accepted a probe."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from clusters.model import ServiceKey
+from replicator.controllers.probe_source import ReportingSource
+from replicator.controllers.router import Router
+from replicator.probing.groups import Group
+from replicator.probing.levels import MISSES
+from replicator.probing.prober import Prober
+from replicator.routing.doubts import Doubts
+
+
+def doubts_of(router: Router, prober: Prober | None) -> Doubts:
+    """Return the current doubts about every cluster. Create them anew for each response."""
+    return Doubts(router.paths, _ProbedPorts(router, prober))
+
+
+class _ProbedPorts:
+    """Implements :class:`~replicator.routing.doubts.ProbedPorts`."""
+
+    def __init__(self, router: Router, prober: Prober | None) -> None:
+        self._source = ReportingSource(router)
+        self._monitors = prober.monitors if prober else {}
+
+    def clusters_with_closed_ports(self) -> set[str]:
+        return {
+            cluster
+            for cluster, monitor in self._monitors.items()
+            if monitor.is_remote and any(family.tried for family in monitor.table.families.values())
+        }
+
+    def closed(self, cluster: str, key: ServiceKey) -> set[tuple[str, str]]:
+        return self._names(
+            cluster, key, lambda port: not port.ever_accepted and port.seen.failures >= MISSES
+        )
+
+    def accepted(self, cluster: str, key: ServiceKey) -> set[tuple[str, str]]:
+        return self._names(cluster, key, lambda port: port.ever_accepted)
+
+    def _names(
+        self, cluster: str, key: ServiceKey, is_wanted: Callable[[Group], bool]
+    ) -> set[tuple[str, str]]:
+        """Identify ports by their names, because the numbers can differ between clusters."""
+        monitor = self._monitors.get(cluster)
+        service = monitor.table.services.get(key) if monitor else None
+        ports = service.ports if service else {}
+        numbers = {(port.family, port.port) for port, group in ports.items() if is_wanted(group)}
+        if not numbers:
+            return set()
+        return {
+            (endpoint.family, port.name)
+            for endpoint in self._source.probeable(cluster, key)
+            for port in endpoint.ports or ()
+            if (endpoint.family, port.port) in numbers
+        }

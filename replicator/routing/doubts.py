@@ -1,0 +1,85 @@
+"""Judges whether a cluster could take over a service, for the alerts, ``doctor`` and ``impact``."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from enum import Flag, auto
+from typing import Protocol
+
+from clusters.model import ServiceKey
+from replicator.routing.model import Cause, DataPath, VerdictScope
+
+
+class ProbedPorts(Protocol):
+    """What probes know of ports, beyond the verdicts. A port is an IP family and a name."""
+
+    def clusters_with_closed_ports(self) -> set[str]:
+        """Return the clusters for which :meth:`closed` may find anything."""
+
+    def closed(self, cluster: str, key: ServiceKey) -> set[tuple[str, str]]:
+        """Return the ports that have failed several probes, and never accepted one."""
+
+    def accepted(self, cluster: str, key: ServiceKey) -> set[tuple[str, str]]:
+        """Return the ports that have accepted a probe."""
+
+
+class Doubt(Flag):
+    """What probes hold against a service's pods in a cluster."""
+
+    NONE = 0
+    PODS = auto()
+    """Some pods fail, and routing avoids them."""
+    LOSS = auto()
+    DEAD_PORT = auto()
+    """A port has stopped answering beside a working one."""
+    SERVICE = auto()
+    """No probe of the service succeeds."""
+
+
+_BY_SCOPE = {"endpoint": Doubt.PODS, "port": Doubt.DEAD_PORT, "service": Doubt.SERVICE}
+
+
+class Doubts:
+    """The probe results of one moment, by cluster and service."""
+
+    def __init__(self, paths: Mapping[str, DataPath], ports: ProbedPorts) -> None:
+        self._paths = paths
+        self._ports = ports
+        self._verdicts = defaultdict[tuple[str, ServiceKey], Doubt](lambda: Doubt.NONE)
+        self._doubted = ports.clusters_with_closed_ports()
+        for cluster, path in paths.items():
+            if path.verdicts or path.loss.percent or path.cause is Cause.NO_ANSWER:
+                self._doubted.add(cluster)
+            for scope in path.verdicts:
+                if scope.service:
+                    self._verdicts[cluster, scope.service] |= _BY_SCOPE[scope.kind]
+
+    def about(self, cluster: str, key: ServiceKey) -> Doubt:
+        """Return all doubts about a service's pods in a cluster."""
+        doubt = self._verdicts.get((cluster, key), Doubt.NONE)
+        if path := self._paths.get(cluster):
+            if path.cause is Cause.NO_ANSWER:
+                doubt |= Doubt.SERVICE
+            if path.loss.affects(key):
+                doubt |= Doubt.LOSS
+        return doubt
+
+    def never_accepted(self, cluster: str, key: ServiceKey) -> bool:
+        """Whether no probe of a service has ever succeeded in a cluster."""
+        path = self._paths.get(cluster, DataPath())
+        verdict = path.verdicts.get(VerdictScope(service=key))
+        return not verdict.unreachable if verdict else path.cause is Cause.NO_ANSWER
+
+    def fit(self, key: ServiceKey, clusters: Iterable[str], in_use: Collection[str]) -> set[str]:
+        """Return those ``clusters`` in which clients would do as well as in those ``in_use``."""
+        candidates = set(clusters)
+        doubted = candidates & self._doubted
+        return candidates - {name for name in doubted if self._is_unfit(name, key, in_use)}
+
+    def _is_unfit(self, cluster: str, key: ServiceKey, in_use: Collection[str]) -> bool:
+        if self.about(cluster, key) & ~Doubt.PODS:
+            return True
+        closed = self._ports.closed(cluster, key)
+        # Many Services declare a port on which nothing listens in any cluster.
+        return bool(closed) and any(closed & self._ports.accepted(name, key) for name in in_use)
