@@ -33,6 +33,7 @@ Code = Literal[
     "traffic_to_silent_cluster",  # Traffic still goes to a cluster whose agent is silent. Drain it if it is down.
     "traffic_to_suspect_cluster",  # A service that cannot be probed stays on a cluster where all that can be probed fails. Drain the cluster if it is down.
     "traffic_to_failing_members",  # StatefulSet pods that may be down [keep their DNS names](../concepts/routing.md#members). Repair the pods, and give clients a second Service.
+    "members_drained",  # Warning: `drain --service` keeps healthy StatefulSet pods out of DNS. Undrain the service, unless they have left their database.
     "pods_out_of_use",  # Ready pods that should share a service's traffic get none, because their ports differ from the clients'. Use the same ports in every cluster.
     "path_unverified",  # Warning: no probe has reached a cluster. Either clients cannot reach it (see `source.advertise`), or only the agent is blocked and cannot detect an outage.
     "traffic_to_unverified_cluster",  # No probe has reached a cluster, and some clients have no other. Fix the path; if only the agent is blocked, allow it or use `probes.exclude`.

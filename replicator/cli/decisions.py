@@ -20,14 +20,13 @@ from replicator.cli.cluster_names import recognizing_zones
 from replicator.cli.drain_wait import wait_for
 from replicator.cli.impact import (
     impact_at,
-    losing_names,
-    lost_name_notes,
     predict,
     report,
     require_evacuation,
     result_of,
     unmoved_notes,
 )
+from replicator.cli.impact_members import losing_names, lost_name_notes
 from replicator.cli.impact_policies import blocked_now
 from replicator.cli.signing import DecisionOutcome, Options, parse_seconds, submit
 from replicator.console.numbers import percentage
@@ -262,7 +261,7 @@ def drain(  # noqa: PLR0913 - the options of a command
     *,
     duration: ForOption = None,
     last: Annotated[
-        bool, typer.Option("--last", help="Drain even if a service is left with no endpoints.")
+        bool, typer.Option("--last", help="Drain even if clients then have no endpoints, and fail.")
     ] = False,
     evacuate: Annotated[
         bool, typer.Option("--evacuate", help="Also move the cluster's own clients, if possible.")

@@ -14,6 +14,12 @@ from replicator.api.client import nonsense
 from replicator.api.schema.impact import LOAD_BALANCER, LOAD_BALANCER_CAUSE, OUTAGE, WhatIf
 from replicator.cli.all_agents import ask_each
 from replicator.cli.cluster_names import recognizing_zones
+from replicator.cli.impact_members import (
+    answering_members,
+    losing_names,
+    lost_name_notes,
+    majority_notes,
+)
 from replicator.cli.impact_policies import check_moves, show_moves
 from replicator.cli.old_agents import is_too_old, why_unanswered
 from replicator.cli.verdicts import prediction_error
@@ -94,6 +100,7 @@ def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[ImpactItem],
                 _order(row)
                 _cells(row)
                 _endpoints([row])
+                majority_notes([row])
                 _probe_notes([row])
                 _family_notes([row])
             rows += impacts
@@ -214,20 +221,6 @@ def unmoved_notes(unmoved: list[Unmoved], cluster: str) -> list[str]:
     ]
 
 
-def lost_name_notes(rows: list[ImpactItem], cluster: str) -> list[str]:
-    """Name the services of ``rows`` whose members in ``cluster`` lose their DNS names."""
-    if not (services := sorted({service_name(row) for row in rows})):
-        return []
-    members = f"the members of {', '.join(services)} in {cluster}"
-    effect = "lose their DNS names, so their peers cannot reconnect to them"
-    return [f"{members} {effect}; remove them from their database first"]
-
-
-def losing_names(prediction: ImpactResult) -> list[ImpactItem]:
-    """Return the rows of a prediction whose members lose their DNS names."""
-    return [row for row in prediction["items"] if row.get("members_lose_names")]
-
-
 def _order(row: ImpactItem) -> tuple[int, str, str]:
     return list(_EFFECTS).index(row["effect"]), service_name(row), row["clients_in"]
 
@@ -262,7 +255,7 @@ def _groups(items: list[ImpactItem]) -> list[list[ImpactItem]]:
     for row in items:
         service, _, *change, counts = _cells(row)
         change.append(counts if row["effect"] == "below_min_ready" else "")
-        change.append(row.get("cause", ""))
+        change += row.get("cause", ""), answering_members(row)
         by_service.setdefault((service, tuple(change)), []).append(row)
     groups: dict[object, list[ImpactItem]] = {}
     for (_, same), rows in by_service.items():
@@ -272,6 +265,8 @@ def _groups(items: list[ImpactItem]) -> list[list[ImpactItem]]:
 
 def _endpoints(rows: list[ImpactItem]) -> str:
     """Describe how many ready endpoints each service of a group would have."""
+    if members := answering_members(rows[0]):
+        return members
     fewest, most = (pick(int(row["ready"]) for row in rows) for pick in (min, max))
     text = ("" if fewest == most else f"{fewest} to ") + plural(most, "ready endpoint")
     short = rows[0]["effect"] == "below_min_ready"
@@ -361,7 +356,8 @@ def _print(prediction: ImpactResult, output: Format) -> None:
 
 def _print_doubts(prediction: ImpactResult) -> None:
     cluster = prediction["cluster"]
-    for note in lost_name_notes(losing_names(prediction), cluster):
+    lost_names = lost_name_notes(losing_names(prediction), cluster)
+    for note in (*lost_names, *majority_notes(prediction["items"])):
         say(f"Warning: {note}.")
     for note in (*_probe_notes(prediction["items"]), *_family_notes(prediction["items"])):
         say(note)

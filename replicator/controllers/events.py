@@ -1,7 +1,8 @@
 """Kubernetes Events for warnings, failovers and recoveries.
 
 A warning is reported once for as long as it holds. Route changes are rate-limited per object; a
-change that has to wait is reported later if it still holds.
+change that has to wait is reported later if it still holds, with its time. Faults have an allowance
+of their own, so that drains and switchovers cannot delay their Events.
 """
 
 from __future__ import annotations
@@ -15,13 +16,18 @@ from clusters.immutable import immutable
 from clusters.model import ChangeOp, Manifest, Priority, Remark, ServiceKey, SliceChange
 from clusters.multicluster.conditions import instant
 from replicator.routing.describe import describe
-from replicator.routing.model import RouteOutcome, Summary
+from replicator.routing.faults import has_fault
+from replicator.routing.model import Reason, RouteOutcome, Summary
+from replicator.units import moment
 
 BURST = 4
 INTERVAL_SECONDS = 60.0
-"""An object gets this many route Events at once, then one per interval."""
+"""Each allowance gives an object this many route Events at once, then one per interval."""
 _LONGEST_MESSAGE = 1000
 """The API server accepts 1024 bytes."""
+_NORMAL = "Normal"
+_WARNING = "Warning"
+_FAILING = frozenset({RouteOutcome.LAST_RESORT, RouteOutcome.NO_ENDPOINTS})
 _RECOVERED = "Recovered"
 _REASONS = {
     RouteOutcome.NORMAL: _RECOVERED,
@@ -47,8 +53,10 @@ class _Reported:
     warnings: set[tuple[str, str]] = field(default_factory=set)
     route: tuple[object, ...] | None = None
     """None until the service has had endpoints: a new, empty service is not an outage."""
-    full_at: float = -inf
-    """When the object's token bucket is full again."""
+    is_faulty: bool = False
+    """Whether that route was worth a Warning."""
+    full_at: dict[bool, float] = field(default_factory=dict)
+    """When the token buckets of faults (True) and of other changes are full again."""
 
 
 class Events:
@@ -83,44 +91,67 @@ class Events:
                 (warning.reason, warning.topic or warning.message): warning
                 for warning in report.warnings
             }
-            news = [warnings[topic] for topic in warnings if topic not in reported.warnings]
+            news = [
+                (warning, _WARNING)
+                for topic, warning in warnings.items()
+                if topic not in reported.warnings
+            ]
             reported.warnings = set(warnings)
             if report.summary is not None:
                 news += self._route_change(key, reported, report.summary, moved=moved)
-            events += [self._event(key, report, remark) for remark in news]
+            events += [self._event(key, report, remark, kind) for remark, kind in news]
         return events
 
     def _route_change(
         self, key: ServiceKey, reported: _Reported, summary: Summary, *, moved: bool
-    ) -> Iterator[Remark]:
+    ) -> Iterator[tuple[Remark, str]]:
+        """Yield the remark and the type of the Event that a route's change needs, if any."""
         outcome = summary.outcome
         now = self._clock.monotonic()
         active = () if outcome is RouteOutcome.NORMAL else summary.active
+        is_faulty = outcome in _FAILING or has_fault(summary)
         # Nodes often fail one after another, and an Event for each would use up the rate limit.
-        state = outcome, active, summary.zones, tuple(summary.nodes)
+        state = outcome, active, summary.zones, tuple(summary.nodes), is_faulty
         if reported.route is None and (not moved or not summary.causes):
-            reported.route = None if outcome is RouteOutcome.NO_ENDPOINTS else state
+            if outcome is not RouteOutcome.NO_ENDPOINTS:
+                reported.route = state
+                reported.is_faulty = is_faulty
             return
         failing_back = not summary.causes and summary.review_at < inf
         if state == reported.route or failing_back:
             return
-        allowed_at = reported.full_at - (BURST - 1) * INTERVAL_SECONDS
+        bucket = is_faulty or reported.is_faulty
+        full_at = reported.full_at.get(bucket, -inf)
+        allowed_at = full_at - (BURST - 1) * INTERVAL_SECONDS
         if now < allowed_at:
             self._deferred[key] = min(allowed_at, self._deferred.get(key, inf))
             return
+        # A cluster without pods of its own never returns to a normal route.
+        only_lacks_pods = set(summary.causes.values()) == {Reason.NO_READY_ENDPOINTS}
+        has_recovered = reported.is_faulty and not is_faulty and only_lacks_pods
         reported.route = state
-        reported.full_at = max(reported.full_at, now) + INTERVAL_SECONDS
-        yield Remark(_REASONS[outcome], describe(summary))
+        reported.is_faulty = is_faulty
+        reported.full_at[bucket] = max(full_at, now) + INTERVAL_SECONDS
+        message = describe(summary)
+        if summary.since < allowed_at:
+            began_ns = self._clock.wall_ns() - int((now - summary.since) * 1e9)
+            message += f" This began at {moment(began_ns)}."
+        reason = _RECOVERED if has_recovered else _REASONS[outcome]
+        yield Remark(reason, message), _WARNING if is_faulty else _NORMAL
 
-    def _event(self, key: ServiceKey, report: ServiceReport, remark: Remark) -> SliceChange:
+    def _event(
+        self, key: ServiceKey, report: ServiceReport, remark: Remark, kind: str
+    ) -> SliceChange:
         at = self._last_ns = max(self._clock.wall_ns(), self._last_ns + 1)
         about = {"apiVersion": report.api_version, "kind": report.kind, "uid": report.uid}
         about |= {"namespace": key.namespace, "name": key.name}
-        manifest = event_manifest(about, remark, at, self._suffix)
+        manifest = event_manifest(about, remark, at, self._suffix, kind)
         return SliceChange(ChangeOp.CREATE, manifest, priority=Priority.BULK)
 
 
-def event_manifest(about: Mapping[str, str], remark: Remark, at: int, suffix: str = "") -> Manifest:
+def event_manifest(
+    about: Mapping[str, str], remark: Remark, at: int, suffix: str = "", kind: str = _WARNING
+) -> Manifest:
     """Return an Event on the object that ``about`` refers to. ``at`` is in Unix nanoseconds."""
     timestamp = instant(at)
     return {
@@ -128,7 +159,7 @@ def event_manifest(about: Mapping[str, str], remark: Remark, at: int, suffix: st
         "kind": "Event",
         "metadata": {"namespace": about["namespace"], "name": f"{about['name']}.{at:x}{suffix}"},
         "involvedObject": dict(about),
-        "type": "Normal" if remark.reason == _RECOVERED else "Warning",
+        "type": kind,
         "reason": remark.reason,
         "message": remark.message[:_LONGEST_MESSAGE],
         "source": {"component": "crdt-replicator"},

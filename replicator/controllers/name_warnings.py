@@ -77,6 +77,7 @@ def _reserved(key: ServiceKey, pods: list[str]) -> Remark:
 def _unheard(key: ServiceKey, holder: str, pods: list[str]) -> Remark:
     command = shlex.join(("replicator", "drain", holder, "--service", str(key)))
     message = f"These pods have no DNS name, because the last known state of {holder} has the same "
-    message += f"names: {listed(pods, _NAMED)}. If all of the Service's pods in {holder} are lost, "
+    message += f"names: {listed(pods, _NAMED)}. A drain keeps all of the Service's pods in "
+    message += f"{holder} without names until you undrain it. If all of them are lost, "
     message += f"run `{command}`. Otherwise a name moves once {holder} has removed its pod."
     return Remark("HostnameWithheld", message, topic=holder)

@@ -124,6 +124,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
     ("traffic_to_silent_cluster",): Rule(Trait.CLIENT_IMPACT | Trait.UNHEARD | Trait.LINK_EFFECT),
     ("traffic_to_suspect_cluster", "traffic_to_failing_members"): Rule(Trait.CLIENT_IMPACT),
     ("traffic_to_unverified_cluster",): Rule(Trait.CLIENT_IMPACT | Trait.LASTING, Kind.BLOCKED),
+    ("members_drained",): Rule(Trait.WARNING | Trait.LASTING | Trait.RESTRICTION | Trait.OWN_ENTRY),
     ("hostname_withheld",): Rule(Trait.OWN_ENTRY),
     ("pods_out_of_use",): Rule(Trait.CLIENT_IMPACT | Trait.LASTING),
     ("service_warning",): Rule(Trait.WARNING | Trait.LASTING),

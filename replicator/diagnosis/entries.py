@@ -255,4 +255,5 @@ def _drain_advice(cause: RootCause, groups: list[RootCause], reports: Reports, c
     if cause.kind in {Kind.LOSS, Kind.MTU} and (left := left_by_drain(cluster, reports)):
         cure = f"{cure}; {left}"
         when = "if those can take the load"
-    return f"{cure}; {when}, run `replicator drain {cluster}`"
+    price = "a drain outlasts the fault until you undrain it"
+    return f"{cure}; {price}; {when}, run `replicator drain {cluster}`"

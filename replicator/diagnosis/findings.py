@@ -25,7 +25,7 @@ from replicator.diagnosis.finding import (
     named,
 )
 from replicator.diagnosis.finding import Finding as Finding  # noqa: PLC0414 - re-exported
-from replicator.diagnosis.member_findings import of_members
+from replicator.diagnosis.member_findings import of_drained_members, of_members
 from replicator.diagnosis.mtu_findings import of_mtu, untested_mtu
 from replicator.diagnosis.probe_findings import of_local_cluster, of_path
 from replicator.diagnosis.services import TRACED_WARNINGS, of_traces
@@ -291,6 +291,7 @@ def _of_paths(status: Status, silent: set[str | None]) -> Iterator[Finding]:
         yield from of_path(path, kubernetes=not has_source_directory(status))
     yield from of_local_cluster(routing)
     yield from of_members(routing, silent)
+    yield from of_drained_members(routing, silent)
 
 
 def _still_heard(status: Status) -> Iterator[str | None]:

@@ -1,4 +1,4 @@
-"""Withholds the advice to end a drain or a weight while the cluster may be down."""
+"""Advice on drains and weights, which must not send clients to a cluster that may be down."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from replicator.diagnosis.finding import Finding, Symptom
 from replicator.diagnosis.steps import Step
 
 RESTORE_FIRST = "{} may be down; restore it, or repeat the drain without --last"
+LEAVE_LAST_RESORT = "start or promote a pod elsewhere, as its clients would fail with drain --last"
 
 
 def without_undrain(finding: Finding, down: AbstractSet[str | None]) -> Finding:

@@ -221,6 +221,13 @@ class Members(TypedDict):
     only: bool
 
 
+class DrainedMembers(TypedDict):
+    """The ``services`` whose healthy members in a cluster have no DNS names, because of a drain."""
+
+    cluster: str
+    services: ServiceSample
+
+
 class ServiceWarning(TypedDict):
     """A Warning Event's reason and message, and the services that currently have it."""
 
@@ -262,6 +269,7 @@ class RoutingStatus(TypedDict):
     local_nodes: NotRequired[list[LocalNodes]]
     local_endpoints: NotRequired[list[LocalEndpoints]]
     members: NotRequired[list[Members]]
+    drained_members: NotRequired[list[DrainedMembers]]
     warnings: list[ServiceWarning]
     restrictions: list[Restriction]
     restrictions_omitted: int

@@ -88,7 +88,7 @@ async def test_doctor_advises_a_second_service_for_dead_members_and_no_drain_of_
         assert status == 1
         assert "1 service possibly failing for clients in fjord" in text
         assert "second Service" in text
-        assert "`replicator drain mesa --service shop/db`" in text
+        assert ("`replicator drain mesa --service shop/db`" in text) == (services == ["db"])
         assert "`replicator drain mesa`" not in text
 
 

@@ -10,6 +10,7 @@ from clusters.model import Endpoints, ServiceKey
 from clusters.reading.global_service import TARGETS_BACKEND_PODS
 from replicator.agent.import_pipeline import ImportPipeline
 from replicator.agent.views.drain_obstacles import is_shadowed, obstacle
+from replicator.agent.views.member_routes import answering_members
 from replicator.agent.views.probe_doubts import ProbeDoubts
 from replicator.agent.views.probed_ports import doubts_of
 from replicator.agent.views.unverified_families import UnverifiedFamilies
@@ -43,7 +44,7 @@ from replicator.routing.impact import (
     ready_for_clients,
     without,
 )
-from replicator.routing.model import Inputs, Output, Reachability
+from replicator.routing.model import Inputs, Output, Reachability, Route
 
 PAGE = 100
 """Services evaluated per request, which bounds the event-loop step and the response size."""
@@ -51,9 +52,8 @@ _SELECTOR = "they use the Service's own selector; see replicator.dev/backend"
 _SHADOW = "the agent is in shadow mode and writes nothing"
 _MEMBERS = (
     "StatefulSet members keep their DNS names, which their peers need; "
-    "other clients move if they use a second Service"
+    "the clients of any second Service of those pods do move"
 )
-_LOCAL_MEMBERS = "local StatefulSet members keep their DNS names; give clients a second Service"
 _MOVING = frozenset({Effect.MOVED, Effect.BELOW_MIN_READY})
 
 
@@ -207,9 +207,8 @@ class DrainViews:
         if not _is_meant_to_move(what, view, output):
             return None
         inputs, changed = self._inputs(what, view, output)
-        weight = FULL_WEIGHT
-        if cluster in changed.conditions:
-            weight = self.imports.inventory.remote_view.rules.traffic(cluster, view.key).weight
+        traffic = self.imports.inventory.remote_view.rules.traffic(cluster, view.key)
+        weight = traffic.weight if cluster in changed.conditions else FULL_WEIGHT
         if what.scenario == WEIGHT and weight == FULL_WEIGHT:
             return None
         before, after = route(inputs), route(changed)
@@ -244,11 +243,21 @@ class DrainViews:
         if part is not None and part.members:
             row["members"] = part.members
             row["members_lose_names"] = not part.endpoints.ready
+        if members_stay and what.scenario == OUTAGE:
+            self._count_survivors(row, before, after)
         doubts.add_to(row, inputs, after)
         if effect in _MOVING:
             doubts.add_unfit_backups(row, cluster, before, after)
         is_harmless = effect in _MOVING and row.keys().isdisjoint(("members", "no_backup"))
         return None if is_harmless and self._applies(what, view.key) else row
+
+    def _count_survivors(self, row: ImpactRow, before: Route, after: Route) -> None:
+        """Dead members keep their names, so a route lists more of them than would answer."""
+        answering = answering_members(self.imports.router, after)
+        named = (part.members for part in before.clusters.values() if part.keeps_members)
+        row["named_members"] = sum(named)
+        row["answering_members"] = row["ready"] = sum(answering.values())
+        row["after"] = sorted(answering)
 
     def _applies(self, what: WhatIf, key: ServiceKey) -> bool:
         """Whether the drain in question is in force already."""
@@ -287,7 +296,7 @@ class DrainViews:
         if effect is not None and is_shadowed(self.imports, view.key, output):
             return _SHADOW
         if what.cluster == view.cluster and not moves_local_clients(view.local, output):
-            return _LOCAL_MEMBERS if members_stay else effect and _SELECTOR
+            return _MEMBERS if members_stay else effect and _SELECTOR
         if members_stay:
             return _MEMBERS
         return obstacle(self.imports, view, output, what.cluster)

@@ -11,6 +11,7 @@ from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.controllers.unused_pods import OUT_OF_USE
 from replicator.diagnosis.family_findings import of_family
 from replicator.diagnosis.probe_findings import of_packet_loss, of_services
+from replicator.diagnosis.undrain_advice import LEAVE_LAST_RESORT
 from replicator.formats.routing import FamilyState
 from replicator.origins.decisions import DRAIN, FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
@@ -95,10 +96,7 @@ class ServiceRoutes:
         for name in sorted({name for route in self.routes.values() for name in route.clusters}):
             if silence := self.silence(name):
                 text = f"Cluster {name} {silence}."
-                if any(name in route.active for route in self.routes.values()):
-                    text += " Clients are still sent there. If it is down, "
-                    text += f"`replicator impact {name}` shows what a drain would move."
-                yield text
+                yield text + self._use_of_silent(name)
             routes = ((self.key, route.summary) for route in self.routes.values())
             if loss := self._report.packet_loss(name, routes):
                 yield f"{of_packet_loss(name, loss)}."
@@ -186,12 +184,23 @@ class ServiceRoutes:
         """Whether the stale policy deletes a cluster's slices."""
         return any(part.reason is Reason.WITHDRAWN for _, part in self._written(cluster))
 
+    def _use_of_silent(self, cluster: str) -> str:
+        """Say whether clients still go to a silent cluster, and whether a drain would move them."""
+        using = [route for route in self.routes.values() if cluster in route.active]
+        if not using:
+            return ""
+        # The routes of xDS and discovery have no members, but a headless Service's clients use DNS.
+        if any(cluster in route.summary.members for route in using):
+            return " Its members keep their DNS names, so that they can rejoin."
+        impact = f"`replicator impact {cluster}` shows what a drain would move"
+        return f" Clients are still sent there. If it is down, {impact}."
+
     def last_resort(self, cluster: str) -> str | None:
         """Say why a cluster receives traffic despite a reason to exclude it, if it does."""
         for route, part in self._written(cluster):
             if part.state is State.ACTIVE and route.summary.causes.get(cluster) is part.reason:
                 reason = self._reason(cluster, part.reason)
-                hint = "; drain --last overrides this" if part.reason in DECISION_KINDS else ""
+                hint = f"; {LEAVE_LAST_RESORT}" if part.reason in DECISION_KINDS else ""
                 return f"still ready although {reason}: no other ready endpoint is left{hint}"
         return None
 

@@ -1,13 +1,16 @@
-"""Finds the services whose members keep their DNS names, for the status document."""
+"""Finds the members that keep or lose their DNS names, and those that would answer."""
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import partial
 
 from clusters.model import ServiceKey
-from replicator.routing.model import Summary
+from replicator.controllers.router import Router
+from replicator.origins.decisions import DRAIN, Decision
+from replicator.routing.model import HEALTHY, Reachability, Route, Summary
 
 
 @dataclass(slots=True)
@@ -39,3 +42,51 @@ def members_by_cluster(routes: Iterable[tuple[ServiceKey, Summary]]) -> dict[str
             if name not in summary.lost_members:
                 members[name].pods.add(f"{key.namespace}/{hostname}")
     return {name: members[name] for name in sorted(members) if members[name].services}
+
+
+def drained_members(router: Router, decisions: Iterable[Decision]) -> dict[str, set[ServiceKey]]:
+    """Return, by cluster, the services whose healthy members these decisions keep out of DNS."""
+    services = defaultdict[str, set[ServiceKey]](set)
+    for decision in decisions:
+        cluster, key = decision.subject.cluster, decision.subject.key
+        if decision.kind != DRAIN or key is None:
+            continue
+        # Without members elsewhere, the drained ones are a last resort and keep their names.
+        if not any(summary.members for summary in router.summaries.get(key, {}).values()):
+            continue
+        check = partial(_hides_healthy_members, router, cluster, key)
+        if router.defects.attempt("checking drained members", key, check):
+            services[cluster].add(key)
+    return dict(sorted(services.items()))
+
+
+def _hides_healthy_members(router: Router, cluster: str, key: ServiceKey) -> bool:
+    view = router.read(key)
+    for output in router.outputs(view):
+        preview = router.preview(view, output)
+        part = preview.route.clusters.get(cluster)
+        if part is None or not part.members or part.endpoints.ready:
+            continue
+        condition = preview.inputs.conditions.get(cluster, HEALTHY)
+        fails = condition.unreachable or condition.service_unreachable or part.partly_unreachable
+        if not fails and not _may_be_down(router, cluster):
+            return True
+    return False
+
+
+def answering_members(router: Router, route: Route) -> dict[str, int]:
+    """Count, by cluster, the members that have DNS names and are not known to be down."""
+    dead = Counter(cluster for cluster, _ in route.summary.dead_members)
+    return {
+        cluster: part.members - dead[cluster]
+        for cluster, part in route.clusters.items()
+        if part.keeps_members and part.members > dead[cluster]
+        if not _may_be_down(router, cluster)
+    }
+
+
+def _may_be_down(router: Router, cluster: str) -> bool:
+    """Whether a cluster's agent is silent, and no probe shows that its pods still run."""
+    path = router.paths.get(cluster)
+    is_reached = path is not None and path.state is Reachability.REACHABLE
+    return cluster in router.inventory.staleness.silent_since and not is_reached

@@ -16,7 +16,7 @@ from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
 from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
-from replicator.agent.views.member_routes import members_by_cluster
+from replicator.agent.views.member_routes import drained_members, members_by_cluster
 from replicator.agent.views.probed_ports import doubts_of
 from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.controllers.probe_source import ReportingSource
@@ -43,6 +43,7 @@ from replicator.origins.decisions import DRAIN, EVACUATE, WEIGHT, Decision, Subj
 from replicator.replication.decisions import Decisions
 from replicator.routing.applicability import allows_fallback
 from replicator.routing.describe import describe
+from replicator.routing.faults import FAULTS, has_fault
 from replicator.routing.model import (
     DETAILS,
     Cause,
@@ -61,8 +62,6 @@ from replicator.units import moment
 MAX_NAMES = 5
 MAX_GROUPS = 10
 DECISION_KINDS = {Reason.DRAINED: DRAIN, Reason.ZERO_WEIGHT: WEIGHT}
-_FAULTS = UNREACHABLE_REASONS | {Reason.PACKET_LOSS, Reason.STALE, Reason.WITHDRAWN}
-_UNUSABLE = frozenset({Reason.ADDRESS_OVERLAP, Reason.ADDRESS_REJECTED, Reason.ADDRESS_FAMILY})
 _SEVERITY = {outcome: rank for rank, outcome in enumerate(RouteOutcome)}
 _NOT_PROBED = DataPath(detail="it has not been probed yet")
 
@@ -152,6 +151,10 @@ class RoutingReport:
             "local_nodes": self._local_nodes(),
             "local_endpoints": self._local_endpoints(),
             "members": self._members(routes),
+            "drained_members": [
+                {"cluster": name, "services": _sample(keys)}
+                for name, keys in drained_members(router, restrictions).items()
+            ],
             "warnings": list(self._warnings()),
             "restrictions": [self._restriction(decision) for decision in restrictions[:MAX_GROUPS]],
             "restrictions_omitted": len(restrictions[MAX_GROUPS:]),
@@ -289,7 +292,7 @@ class RoutingReport:
             )
         if reason in UNREACHABLE_REASONS:
             return max(map(self.path(cluster).since, _scopes(key, summary, cluster)))
-        if reason in _FAULTS:
+        if reason in FAULTS:
             inventory = self.planner.inventory
             heard = self.planner.router.stale_since().get(cluster, 0)
             limit = inventory.settings.stale.limit(inventory.stale_policy(key))
@@ -590,11 +593,6 @@ def _serves(summary: Summary, cluster: str) -> bool:
     impaired = summary.causes.get(cluster) in PARTIAL_REASONS or cluster in summary.kept_lossy
     partly = impaired and summary.outcome is not RouteOutcome.LAST_RESORT
     return cluster in summary.active and (partly or cluster not in summary.causes)
-
-
-def has_fault(summary: Summary) -> bool:
-    """Whether a fault affects a route, as opposed to a drain or a lack of pods."""
-    return not (_FAULTS | _UNUSABLE).isdisjoint(summary.causes.values())
 
 
 def _worst_first(group: _Group) -> tuple[bool, int]:

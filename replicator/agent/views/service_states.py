@@ -15,11 +15,11 @@ from clusters.fairness import names_in_turns
 from clusters.model import ServiceKey
 from clusters.policy import Affinity
 from replicator.agent.views.client_routes import routes_with_clients
-from replicator.agent.views.routing_report import has_fault
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import Survey, failover_obstacle, trace_of
 from replicator.diagnosis.steps import Step, Trace
 from replicator.routing.doubts import Doubt
+from replicator.routing.faults import has_fault
 from replicator.routing.impact import needed_clusters
 from replicator.routing.model import Cause, Reason, Route, RouteOutcome, Summary
 from replicator.routing.uses import Use

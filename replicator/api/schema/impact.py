@@ -49,6 +49,7 @@ class ImpactRow(TypedDict):
     the cluster's pods that have DNS names of their own, and `members_lose_names` means that the
     change removes those names. The output load-balancer stands for a load balancer that targets
     the pods of a Service with a backend. `ready` counts a dual-stack pod once, as min-ready does.
+    In an outage, `answering_members` of the `named_members` in all clusters would still work.
     `no_backup` means that clients move, but to pods that lose packets or fail on a port in use.
     """
 
@@ -66,6 +67,8 @@ class ImpactRow(TypedDict):
     no_backup: NotRequired[bool]
     members: NotRequired[int]
     members_lose_names: NotRequired[bool]
+    named_members: NotRequired[int]
+    answering_members: NotRequired[int]
 
 
 class Impact(TypedDict):

@@ -15,6 +15,7 @@ from clusters.model import ServiceKey
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
 from replicator.api.views import Selection
+from replicator.diagnosis.undrain_advice import LEAVE_LAST_RESORT
 from replicator.errors import InputError, JournalError, RefusedError, ReplicatorError
 from replicator.origins.decisions import (
     ADMITTED,
@@ -602,7 +603,7 @@ async def test_a_drain_applies_in_every_cluster_and_any_agent_can_undo_it(
     await agents.until(lambda: "tundra" not in agents.written("fjord"))
     for asked in ("tundra", "fjord"):
         result = await agents.decide(asked, DRAIN, "fjord", "drained")
-        kept = "no other ready endpoint is left; drain --last overrides this"
+        kept = f"no other ready endpoint is left; {LEAVE_LAST_RESORT}"
         assert result["notes"] == [f"still ready in shop/cart: {kept}"]
     await agents.decide("tundra", DRAIN, "fjord", "undrained")
     await agents.until(lambda: drained("mesa", ready=True))
@@ -628,7 +629,7 @@ async def test_explain_says_why_the_last_endpoints_of_a_drained_cluster_stay_rea
     explained = await agents.query("mesa", "explain", "shop", "cart", None)
     last = {row["written"][0]["ready"]: row["told"][-1] for row in explained["endpoints"]}
     assert last[True].startswith("It is still ready although fjord is drained by kim since")
-    assert last[True].endswith(": no other ready endpoint is left; drain --last overrides this.")
+    assert last[True].endswith(f": no other ready endpoint is left; {LEAVE_LAST_RESORT}.")
     assert last[False].startswith("Not ready here because fjord has weight 50, set by kim since")
     spared, drained = sorted(explained["told"], key=lambda sentence: "Addresses" in sentence)
     assert "written here as ready in EndpointSlice" in spared

@@ -42,8 +42,6 @@ def test_a_service_below_min_ready_fails_over_to_the_nearest_reachable_cluster_a
         ("Failover", f"New connections go to east, west {because}."),
         ("Failover", f"New connections go to east, north {because} and west is unreachable."),
     ]
-    assert "Recovered" not in east.reasons(), "the burst of Events is used up"
-    east.settle(60)
     assert east.events[-1] == ("Recovered", "New connections go to east.")
 
 

@@ -1,5 +1,7 @@
 """The return from an outage of a cluster in which most pods are dead."""
 
+from dataclasses import replace
+
 import pytest
 
 from clusters.model import ServiceKey
@@ -77,3 +79,17 @@ def test_a_working_service_that_a_wide_verdict_missed_returns_within_25_seconds(
     assert scope not in path.run(17).monitor.path.set_aside
     assert aside(path) >= set(list(crowd)[1:]) - {survivor}
     assert survivor not in aside(path)
+
+
+def test_a_service_that_returns_unready_inherits_no_verdict_from_its_clusters_outage():
+    path = simulated(pods(1), 3).run(20)
+    path.silent = True
+    assert path.fail().run(60).state is Reachability.UNREACHABLE
+    path.silent = False
+    path.publish(CART, [replace(pod, ready=False, serving=False) for pod in pods(1)])
+    assert path.heal().run(30).state is Reachability.REACHABLE
+    assert path.monitor.path.verdicts == {}
+    path.publish(CART, pods(1))
+    for _ in range(10):
+        assert path.run(0.5).monitor.path.verdicts == {}
+    assert CART in aside(path.fail(lambda target: target.kind.service == CART).run(15))

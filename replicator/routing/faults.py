@@ -1,0 +1,14 @@
+"""Tells the routes that a fault has changed from those that a decision or a lack of pods has."""
+
+from __future__ import annotations
+
+from replicator.routing.model import Reason, Summary
+from replicator.routing.reasons import UNREACHABLE_REASONS
+
+FAULTS = UNREACHABLE_REASONS | {Reason.PACKET_LOSS, Reason.STALE, Reason.WITHDRAWN}
+_UNUSABLE = frozenset({Reason.ADDRESS_OVERLAP, Reason.ADDRESS_REJECTED, Reason.ADDRESS_FAMILY})
+
+
+def has_fault(summary: Summary) -> bool:
+    """Whether a fault affects a route, as opposed to a drain or a lack of pods."""
+    return not (FAULTS | _UNUSABLE).isdisjoint(summary.causes.values())
