@@ -11,6 +11,7 @@ from tests.explorer.oracle.isolated import Isolated
 from tests.explorer.oracle.listed import Listed
 from tests.explorer.oracle.outages import Outages
 from tests.explorer.oracle.policy import Policy
+from tests.explorer.oracle.predictions import Predictions
 from tests.explorer.oracle.proofs import Proofs
 from tests.explorer.oracle.readers import ReaderOracle, can_be_judged
 from tests.explorer.oracle.served import Served
@@ -42,6 +43,7 @@ class ClientOracle:
             Policy(truth, outages, suspicions, report_here),
             Listed(truth, report_here),
             Gauge(truth, report_here),
+            Predictions(truth, outages, report_here),
             *(Goodput(truth, outages, impairments, one, report_here, excused) for one in loaded),
         )
         self._readers = {}
