@@ -31,7 +31,7 @@ async def test_unreachable_cluster_is_reported_until_it_recovers(tmp_path, capsy
             "    1 service failing for clients in fjord (shop/pay); "
             "1 service served by other endpoints for clients in fjord (shop/cart)"
         )
-        assert "shop/mail: warning: clients in fjord have no ready endpoint" in doctor.out
+        assert "shop/mail: clients in fjord have no ready endpoint" in doctor.out
         wide = await run_cli(agents, capsys, "doctor", "-o", "wide")
         assert wide.out.startswith(cause)
         assert moved in wide.out

@@ -53,7 +53,7 @@ async def test_a_family_that_the_standbys_link_lacks_is_named_until_it_is_repair
             done = await world.command(line, at="north")
             assert_named({line: done.out}, family, service)
             assert "from east" in done.out
-            assert done.status == 0
+            assert done.status == (0 if line == "doctor" else 1)
         assert "IPv" not in (await world.command("impact north")).out
 
         world.repair()
