@@ -252,8 +252,8 @@ def _drain_advice(cause: RootCause, groups: list[RootCause], reports: Reports, c
         seen.finding.exit_status for other in others for seen in other.members
     ):
         return f"{cure}; `replicator impact {cluster}` shows where its traffic could go"
+    cure += "; a drain outlasts the fault until you undrain it"
     if cause.kind in {Kind.LOSS, Kind.MTU} and (left := left_by_drain(cluster, reports)):
         cure = f"{cure}; {left}"
         when = "if those can take the load"
-    price = "a drain outlasts the fault until you undrain it"
-    return f"{cure}; {price}; {when}, run `replicator drain {cluster}`"
+    return f"{cure}; {when}, run `replicator drain {cluster}`"

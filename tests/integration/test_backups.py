@@ -7,8 +7,7 @@ import pytest
 from replicator.probing.result import Result
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
-from tests.integration.test_service_states import declare_admin_port, states
-from tests.support.clustersets import command, on_clusters
+from tests.support.clustersets import command, declare_admin_port, on_clusters, states
 
 MAIN, ADMIN = 8080, 9090
 

@@ -51,7 +51,7 @@ async def test_unreachable_cluster_is_reported_until_it_recovers(tmp_path, capsy
         assert "it responds again, but must do so for 10 s\n    no action is needed" in recovering
         await agents.clock.sleep(25)
         (unready,) = assess(views.status())
-        assert (unready.facts.services.names, unready.exit_status) == (("shop/mail",), 0)
+        assert (unready.facts.services.names, unready.exit_status) == (("shop/mail",), 1)
         assert b'routed_services{fault="true",outcome="last_resort"} 0.0' in views.metrics()
 
 

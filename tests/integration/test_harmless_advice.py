@@ -1,10 +1,10 @@
 """What ``doctor``, ``drain``, ``impact`` and ``explain`` say about a database does it no harm."""
 
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.integration import test_members
-from tests.integration.test_members import said
+from tests.integration import database_fixtures
+from tests.integration.database_fixtures import said
 
-database = test_members.database
+database = database_fixtures.database
 
 DRAIN_OF_MEMBERS = "replicator drain mesa --service shop/db"
 

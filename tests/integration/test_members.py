@@ -1,50 +1,14 @@
 """What the commands say about the members of a database, with three running agents."""
 
-from contextlib import asynccontextmanager
-from datetime import UTC, datetime
-
 import pytest
 
-from replicator.transport.certificate_authority import issue_operator, save_pair
-from testbed.virtual.modelled_clusters import GLOBAL
-from testbed.virtual.object_store import clone
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.integration.clustersets import cart_in_mesa
+from tests.integration import database_fixtures
+from tests.integration.database_fixtures import said
 
-CLUSTERS = ("fjord", "mesa", "tundra")
+database = database_fixtures.database
+
 NAMES_STAY, NAMES_GO = "members keep their DNS names", "lose their DNS names"
-
-
-def deploy_database(agents, cluster, *, exported):
-    annotations = {} if exported else GLOBAL | {"replicator.dev/hostnames": "true"}
-    agents.deploy(cluster, "db", annotations=annotations, export=exported, clusterIP="None")
-    manifest = clone(agents.stores[cluster].get("EndpointSlice", "shop", "db-ipv4"))
-    manifest["endpoints"][0]["hostname"] = f"db-{cluster}"
-    agents.stores[cluster].put(manifest)
-
-
-@pytest.fixture(params=[True, False], ids=["import", "global"])
-def database(request, tmp_path, capsys, monkeypatch):
-    """Returns a context in which each cluster runs one member, and two stateless services."""
-
-    @asynccontextmanager
-    async def running():
-        async with cart_in_mesa(tmp_path, capsys, CLUSTERS) as agents:
-            operator = issue_operator(agents.authority, "oncall", datetime.now(UTC))
-            save_pair(operator, agents.authority, tmp_path / "operator")
-            monkeypatch.setenv("REPLICATOR_OPERATOR", str(tmp_path / "operator"))
-            for name in CLUSTERS:
-                agents.deploy(name)
-                deploy_database(agents, name, exported=request.param)
-            await agents.settle(15)
-            yield agents
-
-    return running()
-
-
-async def said(agents, command):
-    done = await agents.command(*command.split())
-    return done.status, " ".join((done.out + done.err).split())
 
 
 @in_virtual_time

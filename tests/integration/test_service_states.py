@@ -12,13 +12,7 @@ from replicator.origins.decisions import DRAIN, DRAINED, DRAINED_LAST, WEIGHT, D
 from replicator.routing.model import Output
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
-from tests.support.clustersets import on_clusters
-
-
-async def states(world):
-    families = text_string_to_metric_families((await world[HOME].views.scrape()).decode())
-    [gauge] = (one for one in families if one.name == "replicator_service_state")
-    return {(one.labels["state"], one.labels["name"]): one.value for one in gauge.samples}
+from tests.support.clustersets import declare_admin_port, on_clusters, states
 
 
 def make_unready(world, cluster, service):
@@ -143,14 +137,6 @@ async def test_scrape_changes_no_route_and_sends_no_probe(world):
 def decide(world, kind, setting):
     decision = Decision(kind, Subject("c1"), setting, 1, "kim", world.clock.wall_ns(), 0)
     world[HOME].agent.learn([decision.signed(world.operator)])
-
-
-def declare_admin_port(world, cluster, target="admin"):
-    """Add a port to cart. The pods have it only if its target is a number."""
-    service = world.stores[cluster].get("Service", NAMESPACE, "cart")
-    ports = [*service["spec"]["ports"], {"name": "admin", "port": 81, "targetPort": target}]
-    world.stores[cluster].put(service | {"spec": service["spec"] | {"ports": ports}})
-    world.scale(cluster, "cart", len(world.pods[cluster, "cart"]))
 
 
 @pytest.mark.parametrize(

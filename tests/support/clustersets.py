@@ -9,6 +9,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from testbed.world.clusterset import HOME, Layout, play
+from testbed.world.kubernetes import NAMESPACE
 from tests.replicator.cli.command import run
 
 ROOT = Path(__file__).parents[2]
@@ -54,3 +55,17 @@ def firing(world, cluster):
                 sign = "=" if one.value == float(limit) else "<>"[one.value > float(limit)]
                 if one.name == name and sign in operator and wanted <= one.labels.items():
                     yield rule["alert"], one.labels
+
+
+async def states(world):
+    families = text_string_to_metric_families((await world[HOME].views.scrape()).decode())
+    [gauge] = (one for one in families if one.name == "replicator_service_state")
+    return {(one.labels["state"], one.labels["name"]): one.value for one in gauge.samples}
+
+
+def declare_admin_port(world, cluster, target="admin"):
+    """Add a port to cart. The pods have it only if its target is a number."""
+    service = world.stores[cluster].get("Service", NAMESPACE, "cart")
+    ports = [*service["spec"]["ports"], {"name": "admin", "port": 81, "targetPort": target}]
+    world.stores[cluster].put(service | {"spec": service["spec"] | {"ports": ports}})
+    world.scale(cluster, "cart", len(world.pods[cluster, "cart"]))
