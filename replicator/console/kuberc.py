@@ -31,7 +31,8 @@ def kuberc_options() -> tuple[str, ...]:
     import yaml  # noqa: PLC0415  Slow to import.
 
     try:
-        documents = [_without_defaults(document) for document in yaml.safe_load_all(text)]
+        # An empty document would be written as null, for which kubectl rejects the whole copy.
+        documents = list(map(_without_defaults, filter(None, yaml.safe_load_all(text))))
     except (ValueError, yaml.YAMLError):
         return ()  # kubectl cannot use the file either, and says so itself.
     return _options_for(yaml.safe_dump_all(documents))

@@ -38,6 +38,13 @@ def test_the_copy_lacks_the_defaults_and_keeps_the_allowlist_of_credential_plugi
     assert (flag, yaml.safe_load(Path(copy).read_text())) == ("--kuberc", POLICY)
 
 
+@pytest.mark.parametrize("layout", ["{}---\n", "---\n# Nothing.\n---\n{}"])
+def test_the_copy_lacks_empty_documents_which_kubectl_would_reject_as_null(kuberc, layout):
+    kuberc.write_text(layout.format(yaml.safe_dump(POLICY | {"defaults": DEFAULTS})))
+    _, copy = kuberc_options()
+    assert list(yaml.safe_load_all(Path(copy).read_text())) == [POLICY]
+
+
 @pytest.mark.parametrize("content", [None, b"defaults: [", b"\xff"])
 def test_a_missing_or_unreadable_file_is_left_to_kubectl(kuberc, content):
     if content is not None:
