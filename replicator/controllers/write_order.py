@@ -104,7 +104,8 @@ def ordered(
     if not slices or not changes:
         return list(changes)
     existing = {own_slice.name: own_slice.manifest for own_slice in slices}
-    served = _is_served(route, slices, writes_local=writes_local)
+    # Without an active cluster, the writes leave only terminating pods, which must come first.
+    served = bool(route.active) and _is_served(route, slices, writes_local=writes_local)
     writes = []
     for position, change in enumerate(changes):
         if change.kind == "EndpointSlice":

@@ -70,3 +70,19 @@ def test_drain_waits_for_a_rollout_although_a_third_cluster_is_unreachable():
     east.decide(("drain", Subject("south"), "drained"))
     order = written(east)
     assert order.index("north") < order.index("south")
+
+
+def test_drained_cluster_is_left_only_after_the_terminating_pods_of_another_are_turned_on():
+    def terminate(cluster):
+        pods = east.remote[cluster]
+        east.remote[cluster] = [replace(pod, ready=False, terminating=True) for pod in pods]
+
+    east = RoutingHarness()
+    east.service(failover="west,north")
+    east.settle()
+    terminate("north")
+    east.settle()
+    east.decide(("drain", Subject("west"), "drained"))
+    east.settle()
+    terminate("west")
+    assert written(east) == ["north", "west"]
