@@ -76,9 +76,7 @@ async def test_a_drain_moves_traffic_again_once_the_clock_is_corrected(agents):
 
 
 @RESTARTS
-@pytest.mark.parametrize(
-    "seconds", [2 * HOUR, 3 * DAY, -3 * DAY], ids=["past until", "past expiry", "before issue"]
-)
+@pytest.mark.parametrize("seconds", [2 * HOUR, 3 * DAY], ids=["past until", "past expiry"])
 async def test_every_decision_applies_again_after_all_clocks_were_wrong(agents, seconds, restart):
     for kind, setting in SETTINGS.items():
         decide(agents, kind, setting, seconds=HOUR, cluster="" if kind == "stale" else "mesa")
@@ -89,6 +87,19 @@ async def test_every_decision_applies_again_after_all_clocks_were_wrong(agents, 
     await restart_all(agents, restart)
     await jump(agents, -seconds)
     assert in_force(agents) == SETTINGS | {"member": "forgotten"}
+
+
+@RESTARTS
+async def test_a_clock_that_goes_back_before_the_certificate_lifts_no_decision(agents, restart):
+    for kind, setting in SETTINGS.items():
+        decide(agents, kind, setting, seconds=HOUR, cluster="" if kind == "stale" else "mesa")
+    await asyncio.sleep(2)
+    await jump(agents, -3 * DAY)
+    assert in_force(agents) == SETTINGS
+    await restart_all(agents, restart)
+    assert in_force(agents) == SETTINGS
+    await jump(agents, 3 * DAY)
+    assert in_force(agents) == SETTINGS
 
 
 @pytest.mark.parametrize("restart", ["none", "journal"])
