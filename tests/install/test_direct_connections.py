@@ -57,9 +57,11 @@ def test_direct_connections_stay_while_another_service_uses_the_pod(with_node_ag
         try:
             words = "drain", "north", service, "--close-connections-after=0s", "--output=json"
             drained = site.local.replicator(*words, "--wait", "--timeout=20s", statuses=(1,))
-            row, *other_rows = json.loads(drained)["connections"]["east"]["items"]
-            assert other_rows == [], drained
-            assert row["stay"] == "shared with stock/other: the route uses the endpoint"
+            rows = json.loads(drained)["connections"]["east"]["items"]
+            # Flows that earlier tests have left can stay for other reasons, in rows of their own.
+            assert all(row["stay"] for row in rows), drained
+            reason = "shared with stock/other: the route uses the endpoint"
+            [row] = (row for row in rows if row["stay"] == reason)
             assert row["connections"] >= 2 * len(CLIENTS) - 2  # aiohttp may be reconnecting.
             assert not clients.closed()
         finally:
