@@ -6,7 +6,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from clusters.clock import Clock
-from clusters.model import ServiceKey
 from replicator.agent.agent import Agent
 from replicator.agent.failover import Failover
 from replicator.agent.local_cluster import LocalCluster
@@ -21,7 +20,7 @@ from replicator.agent.views.health import Health
 from replicator.agent.views.ignored_inputs import IgnoredInputs
 from replicator.agent.views.peers import PeerViews
 from replicator.agent.views.service_facts import FactReader
-from replicator.agent.views.service_states import ServiceStates
+from replicator.agent.views.service_states import ScrapeMemory, ServiceStates
 from replicator.agent.views.status import Views
 from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.config import Config
@@ -30,7 +29,6 @@ from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics
 from replicator.probing.dialer import Dial
 from replicator.probing.source_address import CanSend
-from replicator.routing.uses import Use
 from replicator.transport.tls import LiveTls
 
 if TYPE_CHECKING:
@@ -87,7 +85,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         reporters=tuple(reporter for reporter in optional if reporter is not None),
     )
     facts = partial(FactReader, config, local, failover.prober)
-    usual_gaps: dict[ServiceKey, set[Use]] = {}
+    scrape_memory = ScrapeMemory()
     gauges = Gauges(
         metrics,
         clusters.clusters,
@@ -98,7 +96,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         health,
         tls,
         clock,
-        service_states=lambda: ServiceStates(facts(), usual_gaps),
+        service_states=lambda: ServiceStates(facts(), scrape_memory),
     )
     families = partial(UnverifiedFamilies, failover.prober, imports.router, can_send)
     return Views(

@@ -663,6 +663,31 @@ async def test_forgotten_drain_names_more_services_than_a_scrape_can_trace(world
     assert unserved == {f"shop/{service}" for service in services}
 
 
+@on_clusters(2)
+async def test_renamed_ports_name_more_services_than_a_scrape_traces_again(world):
+    def name_port(service, name):
+        stored = world.stores["c1"].get("Service", NAMESPACE, service)
+        ports = [port | {"name": name} for port in stored["spec"]["ports"]]
+        world.stores["c1"].put(stored | {"spec": stored["spec"] | {"ports": ports}})
+        world.scale("c1", service, 1)
+
+    services = [f"s{number}" for number in range(MAX_TRACED + 10)]
+    for service in services:
+        world.deploy(service, {"c1": 1})
+    await world.begin()
+    original = world.stores["c1"].get("Service", NAMESPACE, "s0")["spec"]["ports"][0]["name"]
+    for service in services:
+        name_port(service, "renamed")
+    await world.clock.sleep(15)
+    unserved = {("unserved", f"shop/{service}"): 1 for service in services}
+    for _ in range(3):
+        assert await states(world) == unserved
+    for service in services[1:]:
+        name_port(service, original)
+    await world.clock.sleep(15)
+    assert await states(world) == {("unserved", "shop/s0"): 1}
+
+
 @pytest.mark.parametrize(("local_pods", "state"), [(0, "unproven"), (1, "unserved")])
 @on_clusters(2)
 async def test_only_service_of_a_cluster_that_refuses_pages_only_after_a_loss(

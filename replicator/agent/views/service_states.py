@@ -1,13 +1,14 @@
 """Finds the services whose clients fail, or would fail in the next outage, for the alerts.
 
 The recorded routes of all services decide most states. Where they leave the cause open, the traces
-of ``doctor`` do, for a limited number of services. Nothing here changes a route or a probe.
+of ``doctor`` do. Nothing here changes a route or a probe.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Generator, Hashable, Iterator
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
 
@@ -16,6 +17,7 @@ from clusters.model import ServiceKey
 from clusters.policy import Affinity
 from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.service_facts import FactReader
+from replicator.agent.views.trace_turns import TraceTurns
 from replicator.agent.views.traces import Survey, failover_obstacle, trace_of
 from replicator.diagnosis.steps import Step, Trace
 from replicator.routing.doubts import Doubt
@@ -27,7 +29,6 @@ from replicator.routing.uses import Use
 MAX_NAMED = 1000
 """For each state. The rest share one alert, in which a further service notifies nobody."""
 _ROUTES_PER_STEP = 200
-_SYMPTOMS_PER_STEP = 50
 _IN_NO_POD = frozenset({Step.PORTS, Step.FAMILY})
 """No listed pod has the port or the IP family."""
 _DECLARED_IN_VAIN = _IN_NO_POD | {Step.NO_PODS, Step.NOT_READY}
@@ -52,30 +53,28 @@ class ServiceState(StrEnum):
 _SEVERITY = {state: rank for rank, state in enumerate(ServiceState)}
 
 
-def _chosen(
-    survey: Survey, keys: Collection[ServiceKey]
-) -> Generator[None, None, list[ServiceKey]]:
-    """Choose the services to trace in short steps, because their symptoms involve every cluster."""
-    symptoms: dict[ServiceKey, Hashable] = {}
-    for number, key in enumerate(keys, 1):
-        symptoms[key] = survey.symptoms(key)
-        if number % _SYMPTOMS_PER_STEP == 0:
-            yield
-    return list(survey.varied(keys, symptoms))
+@dataclass(frozen=True, slots=True)
+class ScrapeMemory:
+    """What the scrapes of one agent share."""
+
+    usual_gaps: dict[ServiceKey, set[Use]] = field(default_factory=dict)
+    """The ports and IP families that each service lacked before a failover could explain that.
+
+    Deleted pods no longer show that they lacked them too.
+    """
+    outages: TraceTurns[ServiceState] = field(default_factory=TraceTurns)
+    failovers: TraceTurns[ServiceState] = field(default_factory=TraceTurns)
 
 
 class ServiceStates:
-    """The worst state of each service. Create one for each scrape.
+    """The worst state of each service. Create one for each scrape."""
 
-    The scrapes share ``usual_gaps``: the ports and IP families that each service lacked before a
-    failover could explain that. Deleted pods no longer show that they lacked them too.
-    """
-
-    def __init__(self, reader: FactReader, usual_gaps: dict[ServiceKey, set[Use]]) -> None:
+    def __init__(self, reader: FactReader, memory: ScrapeMemory) -> None:
         self._reader = reader
         self._planner = reader.planner
         self._router = reader.planner.router
-        self._usual_gaps = usual_gaps
+        self._memory = memory
+        self._usual_gaps = memory.usual_gaps
         self._doubts = reader.doubts
         self.found: dict[ServiceKey, ServiceState] = {}
 
@@ -93,22 +92,26 @@ class ServiceStates:
                 yield
         yield from self._forget_filled_gaps()
         survey = Survey(self._reader)
-        attempt = self._router.defects.attempt
         suspects = {key for key in survey.suspects() if self._needs_trace(key)}
         yield
-        for key in (yield from _chosen(survey, suspects)):
-            trace = attempt("tracing", key, partial(trace_of, self._reader, key))
-            if trace and survey.is_reportable(key, trace):
-                self._note(key, self._of_trace(key, trace))
-            yield
+        trace_outage = partial(self._trace_outage, survey)
+        traced = yield from self._memory.outages.states(survey, suspects, trace_outage)
+        for key, state in traced.items():
+            self._note(key, state)
         # Only a warning shows remote pods whose ports or addresses were dropped.
-        warned = self._planner.warnings.keys() - self.found.keys()
-        for key in (yield from _chosen(survey, survey.without_standby(warned))):
-            obstacle = partial(failover_obstacle, self._reader, key)
-            trace = attempt("tracing a failover", key, obstacle)
-            if trace and not trace.clients:
-                self._note(key, ServiceState.NO_BACKUP)
-            yield
+        alone = survey.without_standby(self._planner.warnings.keys() - self.found.keys())
+        traced = yield from self._memory.failovers.states(survey, alone, self._trace_failover)
+        for key, state in traced.items():
+            self._note(key, state)
+
+    def _trace_outage(self, survey: Survey, key: ServiceKey) -> ServiceState | None:
+        trace = self._router.defects.attempt("tracing", key, partial(trace_of, self._reader, key))
+        return self._of_trace(key, trace) if trace and survey.is_reportable(key, trace) else None
+
+    def _trace_failover(self, key: ServiceKey) -> ServiceState | None:
+        obstacle = partial(failover_obstacle, self._reader, key)
+        trace = self._router.defects.attempt("tracing a failover", key, obstacle)
+        return ServiceState.NO_BACKUP if trace and not trace.clients else None
 
     def _forget_filled_gaps(self) -> Iterator[None]:
         """Remove the ports and IP families that are served again.
@@ -117,6 +120,7 @@ class ServiceStates:
         """
         for key in list(filter(self._is_normal, self._usual_gaps)):
             del self._usual_gaps[key]
+            self._memory.outages.forget(key)
         for key, usual in list(self._usual_gaps.items()):
             gaps = self._router.defects.attempt("tracing", key, partial(self._reader.gaps, key))
             usual.intersection_update(gaps or ())

@@ -55,13 +55,13 @@ def traces(reader: FactReader) -> Traces:
     attempt = reader.planner.router.defects.attempt
     unserved = {
         key: broken
-        for key in survey.varied(suspects)
+        for key in survey.varied(suspects, MAX_TRACED)
         if (broken := attempt("tracing", key, partial(trace_of, reader, key)))
         and survey.is_reportable(key, broken)
     }
     unprotected = {
         key: broken
-        for key in survey.varied(survey.without_standby() - unserved.keys())
+        for key in survey.varied(survey.without_standby() - unserved.keys(), MAX_TRACED)
         if (broken := attempt("tracing a failover", key, partial(failover_obstacle, reader, key)))
     }
     unexported: list[Unexported] = []
@@ -201,19 +201,22 @@ class Survey:
         return routes, failures, self._reasons(key), self.ready_in(key)
 
     def varied(
-        self, keys: Collection[ServiceKey], known: Mapping[ServiceKey, Hashable] | None = None
+        self,
+        keys: Collection[ServiceKey],
+        limit: int,
+        known: Mapping[ServiceKey, Hashable] | None = None,
     ) -> Iterable[ServiceKey]:
         """Choose services so that no common cause or large namespace hides another.
 
         Kinds of :meth:`symptoms`, which may be ``known``, take turns, and so do the namespaces
         within each kind.
         """
-        if len(keys) <= MAX_TRACED:
+        if len(keys) <= limit:
             return keys
         kinds = defaultdict[Hashable, list[ServiceKey]](list)
         for key in in_turns(sorted(keys), lambda key: key.namespace):
             kinds[self.symptoms(key) if known is None else known[key]].append(key)
-        return islice(filter(None, chain.from_iterable(zip_longest(*kinds.values()))), MAX_TRACED)
+        return islice(filter(None, chain.from_iterable(zip_longest(*kinds.values()))), limit)
 
     def _reasons(self, key: ServiceKey) -> frozenset[str]:
         return frozenset(warning.reason for warning in self._planner.warnings.get(key, ()))
