@@ -29,6 +29,7 @@ x-agent: &agent
   stop_grace_period: 15s
 
 x-source: &source
+  REPLICATOR_HEALTH: "0.0.0.0:7481"  # for Prometheus; the port is not published
   REPLICATOR_SOURCE_KIND: simulated
   REPLICATOR_SOURCE_CHURN: "2"
 

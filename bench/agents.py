@@ -92,6 +92,7 @@ class Agents(World):
         document = super().config(region, ports) | {
             "operator": f"unix:{self._sockets[region]}",
             "source": {"kind": "directory", "path": str(self._sources[region]), "export": "all"},
+            "probes": {"enabled": False},  # The endpoints' addresses are invented.
         }
         if self._at:
             document["listen"] = f"{self._at[region]}:{_PORT}"

@@ -42,7 +42,6 @@ Code = Literal[
     "nothing_probed",  # `explain --probe` found no endpoint that it may probe.
     "probe_busy",  # Too many `explain --probe` requests are waiting. Retry.
     "failover_off",  # Notice: probes are disabled. See `probes.enabled`.
-    "fallback_unset",  # Notice: global Services fail over only while an agent runs. Set `target.fallback` to `auto`, or to `false` to hide the notice.
     "fallback_off",  # Notice: `target.fallback: auto` found [Cilium](consumers.md#cilium), so global Services fail over only while an agent runs.
     "fallback_on_calico",  # Notice: `target.fallback: auto` found [Calico](consumers.md#calico), whose eBPF mode ignores fallback endpoints.
     "fallback_on_cilium",  # Warning: `target.fallback` is `true` on [Cilium](consumers.md#cilium).
@@ -186,7 +185,7 @@ Code = Literal[
     "annotation_ignored",  # Warning: `replicator.dev/global` or `replicator.dev/export` is misspelled, has an invalid value, is set as a label or is on the wrong object. The first five cases are shown.
     "annotation_lost",  # Warning: an object was recreated without your annotations, or a Node lacks the `replicator.dev/address` that others have.
     "export_ignored",  # Warning: a ServiceExport has no Service, the Service has the type ExternalName, or `source.export` expects the other way to export.
-    "policy_ignored",  # Warning: the files of `target.mode: directory` do not follow a Service's routing policy. Set the mode to `mcs`.
+    "policy_ignored",  # Warning: `affinity` and `min-ready` apply to the files only if the Service is global. Make it global.
     "endpoints_ignored",  # Warning: an EndpointSlice in the source directory hides addresses of its service's Endpoints object.
     "needs_api_server",  # Warning: an object or annotation in the source directory works only on Kubernetes.
     "file_ignored",  # Warning: a file or link in the source directory is not read. Check its name.

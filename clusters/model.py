@@ -411,6 +411,8 @@ class LocalService:
     """The same ports with the numbers of their ``targetPort``, unless that is a name."""
     defect: Exception | None = None
     """The bug that kept one of its objects from being read. The other fields are then empty."""
+    misplaced_failover: str | None = None
+    """The failover list among :attr:`misplaced`. It applies if no other object can hold one."""
 
     def checked(self) -> LocalService:
         """Return this service, or raise its defect, so that it is not mistaken for a deletion."""

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from difflib import get_close_matches
+from difflib import SequenceMatcher, get_close_matches
 from enum import StrEnum
 from itertools import islice
 from typing import Any, NamedTuple
@@ -32,6 +32,10 @@ _NEAREST = "nearest"
 _SWITCHES = {PROBE: "InvalidProbe", FALLBACK: "InvalidFallback", HOSTNAMES: "InvalidHostnames"}
 """The annotations that are true or false, each with the reason of its warning."""
 _LONGEST_LIST = 256
+_FAILOVER_WORD = FAILOVER.removeprefix(PREFIX)
+_SHARED_LETTERS = 6
+_NEAR_MISS = 0.8
+_SIMILAR = 0.7
 MOST_TYPOS = 10
 """An object can have thousands of annotations, and each comparison and warning takes time."""
 _Known = Callable[[str], bool]
@@ -172,6 +176,8 @@ def read_policy(
     residency rule. ``known(name)`` says whether a cluster is a member of the clusterset.
     """
     warnings = list(_other_warnings(annotations))
+    if (failover := failover_of(annotations, known)) is not None:
+        annotations = {**annotations, FAILOVER: failover}
     if _switch(annotations, FALLBACK) != "true":
         default = replace(default, fallback=False)
     if wants_hostnames(annotations):
@@ -196,6 +202,42 @@ def read_policy(
             warnings.append(Remark(reason, f"{invalid}; {error}. Using {values[attribute]}."))
     policy = replace(default, declared=True, last_valid=json.dumps(kept) if kept else "", **values)
     return policy, [*warnings, *_ineffective(policy, known)]
+
+
+def failover_of(annotations: Mapping[str, str], known: _Known = lambda _: False) -> str | None:
+    """Return the value of ``failover``, even under a misspelled key, as it may forbid clusters.
+
+    A key that is only somewhat similar, such as ``failover-order``, counts if it names a cluster.
+    """
+    if FAILOVER in annotations:
+        return annotations[FAILOVER]
+    for name in islice(filter(may_mean_failover, annotations), MOST_TYPOS):
+        similarity = _similarity_to_failover(name)
+        names_cluster = any(known(word.strip()) for word in annotations[name].split(",", 8))
+        if similarity >= _NEAR_MISS or (similarity >= _SIMILAR and names_cluster):
+            return annotations[name]
+    return None
+
+
+def may_mean_failover(name: str) -> bool:
+    """Whether a key could be a misspelling of ``failover``. This is a quick first test."""
+    short = name.rpartition("/")[2].lower()
+    is_short = len(short) < 2 * len(_FAILOVER_WORD)
+    return is_short and len(set(short) & set(_FAILOVER_WORD)) >= _SHARED_LETTERS
+
+
+def _similarity_to_failover(name: str) -> float:
+    prefix, _, short = name.lower().rpartition("/")
+    if SequenceMatcher(None, f"{prefix}/", PREFIX).ratio() < _NEAR_MISS:
+        return 0.0
+    return SequenceMatcher(None, short, _FAILOVER_WORD).ratio()
+
+
+def client_annotations(annotations: Mapping[str, str], known: _Known) -> dict[str, str]:
+    """Return the annotations that belong in the clients' cluster, under their correct keys."""
+    policy = {name: annotations[name] for name in policy_names(annotations)}
+    failover = failover_of(annotations, known)
+    return policy if failover is None else policy | {FAILOVER: failover}
 
 
 def recorded_policy(last_valid: str, default: ServicePolicy) -> ServicePolicy | None:
@@ -250,8 +292,14 @@ def _other_warnings(annotations: Mapping[str, str]) -> Iterator[Remark]:
             message = f"Annotation {name} has the invalid value {annotations[name][:80]!r}"
             yield Remark(reason, f"{message}; set it to true or false. Using false.")
     for name in islice(filter(_is_unknown, annotations), MOST_TYPOS):
-        for meant in get_close_matches(name.removeprefix(PREFIX).lower(), _NAMES, n=1, cutoff=0.7):
+        for meant in get_close_matches(
+            name.removeprefix(PREFIX).lower(), _NAMES, n=1, cutoff=_SIMILAR
+        ):
             message = f"Annotation {name[:80]!r} is unknown. Rename it to {PREFIX}{meant}."
+            yield Remark("UnknownAnnotation", message)
+    for name in islice(filter(may_mean_failover, annotations), MOST_TYPOS):
+        if not name.startswith(PREFIX) and _similarity_to_failover(name) >= _SIMILAR:
+            message = f"Annotation {name[:80]!r} is unknown. Rename it to {FAILOVER}."
             yield Remark("UnknownAnnotation", message)
 
 

@@ -69,6 +69,8 @@ class Circumstances:
     """The name of the local cluster."""
     keep: bool = False
     """Whether the ServiceImport and the derived Service stay if the service has no export."""
+    lost_policy: Mapping[str, str] | None = None
+    """The policy annotations of a deleted ServiceImport, which its successor gets."""
 
 
 def observed_of(key: ServiceKey, manifests: Iterable[Manifest]) -> Observed:
@@ -144,7 +146,7 @@ def _objects(
     if merged is None:
         return _removal(key, endpoints if given.routed else {}, observed, given, held=held)
     if existing is None:
-        main = import_change(key, merged, None, observed.derived, given.refusal)
+        main = import_change(key, merged, None, observed.derived, given.refusal, given.lost_policy)
         return Plan(_present(main))
     if existing["metadata"].get("deletionTimestamp") is not None:
         return Plan()
@@ -155,7 +157,7 @@ def _objects(
     if held:
         rest = _slices(key, merged, endpoints, observed, given)
         return Plan((*rest.changes, *_repairs(key, observed, endpoints)), rest.refused)
-    main = import_change(key, merged, existing, observed.derived, given.refusal)
+    main = import_change(key, merged, existing, observed.derived, given.refusal, given.lost_policy)
     rest = _dependents(key, merged, endpoints, observed, given)
     status = None
     if main is None:

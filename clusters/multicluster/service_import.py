@@ -6,6 +6,8 @@ drop newer fields: every write includes them, but their absence alone never caus
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from clusters import names
 from clusters.addresses import IPV4, IPV6
 from clusters.errors import lacks_family
@@ -123,10 +125,12 @@ def import_change(
     observed: Manifest | None,
     derived: Manifest | None,
     refusal: str = "",
+    lost_policy: Mapping[str, str] | None = None,
 ) -> SliceChange | None:
     """Return the write for the ServiceImport's metadata and spec, or None if up to date.
 
     ``derived`` is the existing derived Service, if any. ``refusal`` is the previous write error.
+    ``lost_policy`` has the annotations of a deleted ServiceImport, which this one gets back.
     """
     name = names.derived_name(key) if needs_ip(merged) else None
     own_refusal = refusal if IMPORT_KIND in refusal else ""
@@ -136,6 +140,7 @@ def import_change(
         "metadata": _metadata(key, merged, name),
         "spec": without_rejected(_spec(merged, derived if name else None), own_refusal),
     }
+    fresh["metadata"]["annotations"].update(lost_policy or {})
     if observed is None:
         return SliceChange(ChangeOp.CREATE, fresh)
     metadata = dict(observed["metadata"])

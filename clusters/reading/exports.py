@@ -14,7 +14,7 @@ from clusters.companion_marks import companion_of
 from clusters.json_values import is_encodable, mapping
 from clusters.model import ExportedService, GlobalService, Manifest, Port, ServiceKey, Skipped
 from clusters.names import Reference, texts
-from clusters.policy import allows_probes, policy_names
+from clusters.policy import allows_probes, failover_of, policy_names
 from clusters.reading.global_service import read_global_service
 from clusters.reading.objects import LONGEST_TEXT, read_ports
 from clusters.reading.opt_in import (
@@ -57,6 +57,7 @@ class ServiceFacts:
     typos: tuple[Skipped, ...] = ()
     ports: tuple[Port, ...] = ()
     target_ports: tuple[Port, ...] = ()
+    misplaced_failover: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +69,7 @@ class ExportFacts:
     misplaced: tuple[str, ...] = ()
     marked_global: bool = False
     """The ServiceExport has the annotation that belongs on a Service."""
+    misplaced_failover: str | None = None
 
 
 def _short_text(value: object) -> str | None:
@@ -132,6 +134,7 @@ def service_facts(
         publishes_not_ready=spec.get("publishNotReadyAddresses") is True,
         global_service=global_service,
         misplaced=() if global_service else policy_names(annotations),
+        misplaced_failover=None if global_service else failover_of(annotations),
         typos=tuple(Skipped(BAD_ANNOTATION, str(reference), detail=typo) for typo in typos),
         ports=ports or (),
         target_ports=_target_ports(spec.get("ports")) if ports else (),
@@ -165,7 +168,9 @@ def export_facts(manifest: Manifest) -> ExportFacts:
     annotations = texts(manifest, "annotations") | (properties["exportedAnnotations"] or {})
     misplaced = policy_names(annotations)
     marked = is_true(annotations, GLOBAL_ANNOTATION)
-    return ExportFacts(_created_at(manifest), _sorted(properties), misplaced, marked)
+    return ExportFacts(
+        _created_at(manifest), _sorted(properties), misplaced, marked, failover_of(annotations)
+    )
 
 
 def failed_opt_ins(

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from clusters.model import GlobalService, Manifest, Port, Remark
 from clusters.names import LABEL_MANAGED_BY, is_dns_label, text_of, texts
-from clusters.policy import AFFINITY, BACKEND, HOSTNAMES, PREFIX, wants_hostnames
+from clusters.policy import AFFINITY, BACKEND, HOSTNAMES, PREFIX, may_mean_failover, wants_hostnames
 from clusters.reading.frontends import frontends_of
 
 NODE_LOCAL = Remark(
@@ -78,7 +78,11 @@ def read_global_service(
     return GlobalService(
         uid=uid if isinstance(uid, str) else "",
         ports=ports,
-        annotations={name: text for name, text in annotations.items() if name.startswith(PREFIX)},
+        annotations={
+            name: text
+            for name, text in annotations.items()
+            if name.startswith(PREFIX) or may_mean_failover(name)
+        },
         remarks=tuple(remarks),
         selects=selects,
         backend=backend,

@@ -12,7 +12,14 @@ from clusters.clock import Clock, give_way
 from clusters.companion_marks import Companion
 from clusters.concurrency import Concurrency
 from clusters.defects import Defects
-from clusters.model import Endpoints, ExportValidity, Priority, ServiceKey, SliceChange
+from clusters.model import (
+    Endpoints,
+    ExportValidity,
+    LocalService,
+    Priority,
+    ServiceKey,
+    SliceChange,
+)
 from clusters.settings import ExportMode, NamespaceFilter
 from clusters.work_queue import WorkQueue
 from crdt import Change
@@ -40,6 +47,8 @@ from replicator.metrics import Metrics
 from replicator.origins.elements import endpoint_prefix
 from replicator.origins.service_index import touched
 from replicator.replication.replica import Replica
+from replicator.routing.model import Reachability
+from replicator.routing.staleness import Policy
 
 if TYPE_CHECKING:
     from clusters.kubernetes.cluster import KubernetesCluster
@@ -112,7 +121,7 @@ class ImportPipeline:
             guard=config.guard,
             allowed=config.allowed,
             namespaces=config.target.namespaces,
-            # A directory has no Cilium to detect, and no kube-proxy to suggest the setting for.
+            # A directory has no Cilium to detect.
             fallback=bool(config.target.fallback) if files else config.target.fallback,
             files=files,
             source_directory=config.source.kind == "directory",
@@ -226,17 +235,21 @@ class ImportPipeline:
         elif self._is_shared(key):
             local = self._source.local(key)
             self.router.touch((key,), None if self._specs.has_changed(local) else own_copy)
-            if self._follows_local_changes:
+            if self._follows_local_changes(local):
                 empty = self.inventory.listed and not Endpoints.of(local.endpoints).ready
                 self.queue.add(key, priority=Priority.RESTORE if empty else Priority.LIVE)
         else:
             self._specs.forget(key)
             self.router.touch((key,), own_copy)
 
-    @property
-    def _follows_local_changes(self) -> bool:
-        """Whether local endpoints can affect what is written."""
-        return self._mode == "mcs" or (self._target is not None and self.router.sets_clusters_aside)
+    def _follows_local_changes(self, local: LocalService) -> bool:
+        """Whether a service's local objects can affect what is written."""
+        if self._mode == "mcs":
+            return True
+        has_policy = local.global_service or local.misplaced_failover is not None
+        had_policy = self.router.inputs.policies.has_policy(local.key)
+        is_affected = bool(has_policy) or had_policy or self.router.sets_clusters_aside
+        return self._target is not None and is_affected
 
     async def _queue_listed(self) -> None:
         """Queue the shared services among those that changed before the first plan."""
@@ -250,8 +263,9 @@ class ImportPipeline:
 
     def _queue_if_shared(self, key: ServiceKey) -> None:
         if self._is_shared(key):
-            self._specs.has_changed(self._source.local(key))
-            if self._follows_local_changes:
+            local = self._source.local(key)
+            self._specs.has_changed(local)
+            if self._follows_local_changes(local):
                 self.queue.add(key, priority=Priority.LIVE)
 
     def _is_shared(self, key: ServiceKey) -> bool:
@@ -290,6 +304,7 @@ class ImportPipeline:
         ``bulk`` marks a snapshot or part of a large commit, which must not delay live changes.
         """
         unreadable = self._remote_view.update_unreadable(origin)
+        self.inventory.reused.changed(origin, services)
         # Other elements, such as exports, can affect how every cluster's endpoints are imported.
         prefix = endpoint_prefix(origin)
         if redefined := touched(
@@ -317,10 +332,17 @@ class ImportPipeline:
             self.defects.step("checking for the ServiceImport CRD", self._poll_import_crd)
         if self._unread:
             self.defects.step("waiting for invalid source files", self._release_unread)
+        if self.inventory.settings.source_directory:
+            self.defects.step("reviewing hidden policies", self._review_hidden_policies)
         if self.shadow is not None:
             self.defects.step("judging the canary", self._judge_canary)
         self.inventory.staleness.silence.note_running(now)
         self.inventory.staleness.suspend(self._remote_view.sharing_a_fault(now), now)
+        if self.inventory.staleness.hears_nobody(now):
+            # The links have failed together, which says nothing against pods that answer probes.
+            paths = self.router.paths
+            answering = (name for name in paths if paths[name].state is Reachability.REACHABLE)
+            self.inventory.staleness.suspend(answering, now, [Policy.AVOID])
         self.inventory.staleness.acquaintance.add(self._remote_view.linked())
         self.planner.review()
         self.defects.step("logging failovers", self._failovers.review)
@@ -333,6 +355,11 @@ class ImportPipeline:
         if released := {key for key in self._unread if not health.may_hide(key)}:
             self._unread -= released
             self.write(released)
+
+    def _review_hidden_policies(self) -> None:
+        """Reroute the services whose file was repaired or deleted."""
+        if self.started and (revealed := self.router.inputs.policies.pop_revealed()):
+            self.write(revealed)
 
     def _judge_canary(self) -> None:
         if self.shadow is not None and self.writer is not None:

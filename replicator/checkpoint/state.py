@@ -63,6 +63,7 @@ class AgentState:
             self._table = table
             self._dormant = dormant
             self._sorted = tuple(sorted(kept, key=lambda decision: decision.topic))
+        inventory = self.router.inventory
         return Checkpoint(
             decisions=self._sorted,
             history=tuple(self.decisions.replaced),
@@ -74,7 +75,10 @@ class AgentState:
             unanswered=frozenset(
                 name for name, path in self.prober.paths.items() if path.unanswered
             ),
-            heard=self.router.inventory.staleness.acquaintance.heard,
+            heard=inventory.staleness.acquaintance.heard,
+            signers=inventory.remote_view.signers.by_cluster,
+            policies=inventory.policies.saved(),
+            has_all_policies=inventory.policies.is_complete,
         )
 
     def merge(self, checkpoint: Checkpoint, *, health: bool) -> None:
@@ -95,6 +99,9 @@ class AgentState:
         if health:
             self.restore_pins(checkpoint.pins)
             self.annotations.restore(checkpoint.annotations)
+            inventory = self.router.inventory
+            inventory.remote_view.signers.restore(checkpoint.signers)
+            inventory.policies.restore(checkpoint.policies, is_complete=checkpoint.has_all_policies)
             self._restore_heard(checkpoint)
             self._restore_paths(checkpoint)
             self.router.set_link_bands({**checkpoint.link_bands, **self.router.inputs.link_bands})

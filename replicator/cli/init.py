@@ -259,7 +259,7 @@ def agent_yaml(clusterset: str, trust_domain: str, member: Member, others: Itera
     local = is_loopback(address.host)
     wildcard = "::" if ":" in address.host else "0.0.0.0"  # noqa: S104  Peers come from outside.
     listen = address if local else TcpAddress(wildcard, address.port)
-    health = TcpAddress("127.0.0.1" if local else wildcard, member.health_port)
+    health = TcpAddress("127.0.0.1", member.health_port)
     domain = "" if trust_domain == clusterset else f"\ntrust_domain: {_quoted(trust_domain)}"
     peers = "".join(f"  {peer_line(other)}\n" for other in others)
     return f"""\
@@ -269,7 +269,7 @@ cluster: {_quoted(member.cluster)}
 region: {_quoted(member.cluster)}
 listen: {_quoted(str(listen))}  # peer connections (mutual TLS)
 operator: "127.0.0.1:{member.operator_port}"  # operator API; pass this address to --agent
-health: {_quoted(str(health))}  # /healthz, /readyz and /metrics; null disables them
+health: {_quoted(str(health))}  # /healthz, /readyz and /metrics, without authentication
 state: state
 peers:{" []" if not peers else ""}
 {peers}tls: {{certificate: tls.crt, key: tls.key, trust_bundle: ca.crt}}
@@ -280,7 +280,6 @@ source:  # export the services defined by the manifests in this directory
 target:  # write the endpoints imported from other clusters to this directory
   mode: directory
   path: target
-stale: {{policy: keep, after: 60s}}
 """
 
 
@@ -305,12 +304,7 @@ def values_yaml(
             "    # Each probe through a NAT gateway holds one of its ports for minutes.\n"
             "    interval: 4s\n"
         )
-    return (
-        f"# Helm values. See deploy/chart/values.yaml for all options.\n{text}"
-        "  target:\n"
-        "    # On, except with Cilium; see docs/reference/consumers.md.\n"
-        "    fallback: auto\n"
-    )
+    return f"# Helm values. See deploy/chart/values.yaml for all options.\n{text}"
 
 
 def _quoted(text: str) -> str:

@@ -153,6 +153,8 @@ class Companions:
     def _nodes_changed(self, names: Collection[str], *, refused: bool) -> None:
         if names:
             self.node_ports.nodes_changed(names)
+        if self._started and self.node_ports.enabled:
+            self.node_ports.known_ports.set_exempt_nodes(self.node_ports.nodes.exempt)
         if refused and not self.node_ports.refuses_ports:
             for companion in sorted(self._warned):
                 self._enqueue(companion)
@@ -240,6 +242,11 @@ class Companions:
         ports = self.node_ports.known_ports
         await ports.load()
         self._started = True
+        if self.node_ports.enabled:
+            purposes = {companion.purpose for companion in self._index.owners.values()}
+            nodes = self.node_ports.nodes
+            names = nodes.begin(ports.exempt_nodes, was_publishing=Purpose.NODES in purposes)
+            self._nodes_changed(names, refused=False)
         keys = {*self._index.shapes, *self.health.on_exports, *ports.keys()}
         keys.update(companion.service for companion in self._index.owners.values())
         for number, key in enumerate(sorted(keys), 1):
@@ -257,8 +264,11 @@ class Companions:
         """Wait until the node companions work, so that the first state lacks no service."""
         if not self.node_ports.enabled:
             return
-        awaited = sorted(self._index.shapes)
         progress_at = self._clock.monotonic()
+        # Until then, it is not known which Nodes may be published.
+        while not self._started and self._clock.monotonic() - progress_at < _STALLED_SECONDS:
+            await self._clock.sleep(_POLL_SECONDS / 10)
+        awaited = sorted(self._index.shapes)
         waited = False
         while self._clock.monotonic() - progress_at < _STALLED_SECONDS:
             remaining = []
@@ -292,7 +302,7 @@ class Companions:
                 node_ports.retirement.begin(key, now)
         for key in node_ports.retirement.review(now):
             self._enqueue(Companion(key, Purpose.NODES), Priority.BULK)
-        # Under the stale policy `keep`, a silent cluster changes no route.
+        # A silent cluster need not change any route.
         if (inputs := (self.health.current, self.health.silent())) != self._health_inputs:
             self._health_inputs = inputs
             for key in sorted(filter(self.health.name, self._index.shapes)):

@@ -1,7 +1,8 @@
 """Remembers the ports of the node companions, so that a deleted one gets its node ports back.
 
 A ConfigMap carries them across agents. It is only a hint: without it, a companion that was deleted
-while no agent ran gets new node ports, which are then published.
+while no agent ran gets new node ports, which are then published. The same ConfigMap
+carries :attr:`~replicator.companions.nodes.Nodes.exempt`.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from replicator.checkpoint.keeper import Store
 from replicator.companions.index import ServicePort
 
 _ENTRY = "node-ports.v1.json"
+_EXEMPT_ENTRY = "exempt-nodes.v1.json"
 _SAVE_SECONDS = 1.0
 _RETRY_SECONDS = 10.0
 _log = structlog.get_logger()
@@ -31,6 +33,7 @@ class KnownPorts:
         self._store = store
         self._clock = clock
         self._ports: dict[ServiceKey, tuple[ServicePort, ...]] = {}
+        self.exempt_nodes: frozenset[str] | None = None
         self._changed = asyncio.Event()
         self.error: ClusterError | None = None
         """Why the ConfigMap could not be read or written."""
@@ -51,6 +54,12 @@ class KnownPorts:
         if kept:
             self._ports[key] = kept
 
+    def set_exempt_nodes(self, uids: frozenset[str] | None) -> None:
+        """Replace :attr:`exempt_nodes`."""
+        if uids != self.exempt_nodes:
+            self.exempt_nodes = uids
+            self._changed.set()
+
     async def load(self) -> None:
         """Add the stored ports of services that have none yet. This is tried once."""
         try:
@@ -61,6 +70,8 @@ class KnownPorts:
             return
         try:
             self._ports = _decoded(entries.get(_ENTRY, b"[]")) | self._ports
+            uids = orjson.loads(entries.get(_EXEMPT_ENTRY, b"null"))
+            self.exempt_nodes = None if uids is None else frozenset(map(str, uids))
         except (ValueError, TypeError) as error:
             _log.warning("node_ports_unreadable", detail=str(error)[:200])
 
@@ -74,11 +85,13 @@ class KnownPorts:
                 for key in sorted(self._ports)
                 for port in self._ports[key]
             ]
+            uids = None if self.exempt_nodes is None else sorted(self.exempt_nodes)
             try:
-                data = orjson.dumps(rows)
-                if (await store.read()).get(_ENTRY) != data and not await store.write(
-                    {_ENTRY: data}
-                ):
+                stored = await store.read()
+                entries = {_ENTRY: orjson.dumps(rows)}
+                if uids is not None or _EXEMPT_ENTRY in stored:
+                    entries[_EXEMPT_ENTRY] = orjson.dumps(uids)
+                if not entries.items() <= stored.items() and not await store.write(entries):
                     self._changed.set()
                 self.error = None
             except ClusterError as error:

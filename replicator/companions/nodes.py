@@ -17,6 +17,10 @@ ADDRESS = "replicator.dev/address"
 _ZONE = "topology.kubernetes.io/zone"
 _EXTERNAL = "ExternalIP"
 _INTERNAL = "InternalIP"
+_UNANNOTATED = (
+    f"it is new and lacks the annotation {ADDRESS}, which other Nodes have or had; annotate it, "
+    "with its own address if that is intended"
+)
 _PRIVATE = Networks.of(
     ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
 )
@@ -29,6 +33,7 @@ class _Fields(NamedTuple):
     override: str | None
     zone: str | None
     pod_cidrs: tuple[str, ...]
+    uid: str
 
 
 class Node(NamedTuple):
@@ -44,7 +49,11 @@ class Node(NamedTuple):
 
 
 class Nodes:
-    """Indexes the Nodes by name. Each update returns the names whose :class:`Node` changed."""
+    """Indexes the Nodes by name. Each update returns the names whose :class:`Node` changed.
+
+    Once a Node has had the annotation :data:`ADDRESS`, a new Node without it gets no address,
+    because its own could bypass the VPN. Removing the last such annotation ends that rule.
+    """
 
     def __init__(self, *, external: bool) -> None:
         """With ``external``, a Node's ExternalIP is published instead of its InternalIP."""
@@ -53,8 +62,29 @@ class Nodes:
         self.by_name: dict[str, Node] = {}
         self.public: dict[str, str] = {}
         """The public address of each Node that has one."""
+        self.exempt: frozenset[str] | None = None
+        """The UIDs of the Nodes that keep their own address; None while any Node may use it."""
+        self._has_begun = False
         self._cidrs_changed = False
         self._in_pod_cidr: Callable[[str], bool] | None = None
+
+    def begin(self, exempt: frozenset[str] | None, *, was_publishing: bool) -> Collection[str]:
+        """Continue from the :attr:`exempt` of an earlier agent, once all Nodes are listed.
+
+        ``was_publishing`` says that the Nodes have been in use, so they are not new.
+        """
+        self._has_begun = True
+        self.exempt = exempt
+        if exempt is None and self._has_annotated_node:
+            self.exempt = self._unannotated() if was_publishing else frozenset()
+        return self._index_all()
+
+    @property
+    def _has_annotated_node(self) -> bool:
+        return any(fields.override is not None for fields in self._fields.values())
+
+    def _unannotated(self) -> frozenset[str]:
+        return frozenset(fields.uid for fields in self._fields.values() if fields.override is None)
 
     def update(self, name: str, manifest: Manifest | None) -> Collection[str]:
         """Store a Node, or remove it if ``manifest`` is None."""
@@ -67,16 +97,44 @@ class Nodes:
             index.pop(name, None)
         if fields is not None:
             self._fields[name] = fields
-            node = self.by_name[name] = _node_of(fields, self._type)
-            if node.public is not None:
-                self.public[name] = node.public
-        return (name,)
+        had_rule = self.exempt is not None
+        if self._has_begun:
+            self._update_exempt(former, fields)
+        if fields is not None:
+            self._index(name, fields)
+        return self._index_all() if had_rule and self.exempt is None else (name,)
+
+    def _update_exempt(self, old: _Fields | None, new: _Fields | None) -> None:
+        if self.exempt is None:
+            if new is not None and new.override is not None:
+                self.exempt = self._unannotated()
+        elif old is not None:
+            if new is None or new.uid != old.uid or new.override is not None:
+                self.exempt -= {old.uid}
+            elif old.override is not None:  # A user has removed the annotation.
+                self.exempt = self.exempt | {new.uid} if self._has_annotated_node else None
+
+    def _index(self, name: str, fields: _Fields) -> None:
+        node = _node_of(fields, self._type)
+        may_use_own_address = self.exempt is None or fields.uid in self.exempt
+        if fields.override is None and not may_use_own_address:
+            node = node._replace(addresses={}, fault=_UNANNOTATED)
+        self.by_name[name] = node
+        if node.public is not None:
+            self.public[name] = node.public
+
+    def _index_all(self) -> Collection[str]:
+        for name, fields in self._fields.items():
+            self._index(name, fields)
+        return set(self._fields)
 
     def replace_all(self, manifests: Iterable[Manifest]) -> Collection[str]:
         """Replace all Nodes with a complete list."""
         listed = {name_of_node(manifest): manifest for manifest in manifests}
         names = {*self._fields, *listed}
-        return {name for name in names if self.update(name, listed.get(name))}
+        return {
+            changed for name in sorted(names) for changed in self.update(name, listed.get(name))
+        }
 
     @property
     def in_pod_cidr(self) -> Callable[[str], bool] | None:
@@ -124,7 +182,8 @@ def _fields_of(manifest: Manifest) -> _Fields:
     cidrs = spec.get("podCIDRs") or [spec.get("podCIDR")]
     override = text_of(manifest, "annotations", ADDRESS)
     zone = text_of(manifest, "labels", _ZONE)
-    return _Fields(addresses, override, zone or None, tuple(map(str, filter(None, cidrs))))
+    uid = str(_part(manifest, "metadata").get("uid") or name_of_node(manifest))
+    return _Fields(addresses, override, zone or None, tuple(map(str, filter(None, cidrs))), uid)
 
 
 @lru_cache(maxsize=16_384)

@@ -31,7 +31,8 @@ def unmatched_settings(config: Config, seen: Collection[str] = ()) -> Iterator[P
 
     A setting that does not apply to the target mode gets a warning too.
     """
-    if config.target.fallback and config.target.form != "mcs" and config.xds.listen is None:
+    has_readers = config.target.form == "mcs" or config.xds.listen is not None
+    if config.target.fallback is True and not has_readers:
         yield Problem(
             "unmatched_setting",
             "target.fallback has no effect: this agent writes no global Services and serves no xDS",

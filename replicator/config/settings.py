@@ -196,11 +196,11 @@ class Target(Section):
     max_concurrent_writes: int = Field(default=DEFAULT_CEILING, ge=1, le=100)
     """Maximum number of concurrent writes. Below this limit, concurrency adapts to
     the backlog and to the API server's latency and errors."""
-    fallback: Annotated[bool | Literal["auto"] | None, WrapValidator(_one_error)] = None
+    fallback: Annotated[bool | Literal["auto"], WrapValidator(_one_error)] = "auto"
     """Write the standby endpoints of global Services so that kube-proxy fails over to them by
-    itself, even while no agent runs. `auto`, which `replicator init` sets, does so unless the
-    cluster has Cilium; `plan` assumes that it has none. `true` and `auto` also serve them to xDS
-    clients at priority 1, in every mode and under Cilium. Off while unset."""
+    itself, even while no agent runs. `auto` does so unless the cluster has Cilium; `plan` assumes
+    that it has none. `true` and `auto` also serve them to xDS clients at priority 1, in every mode
+    and under Cilium."""
     node_agents: Name | None = None
     """The ConfigMap in `lease.namespace` through which node agents learn which connections to
     close, in mode `mcs`. The chart sets it if `nodeAgent.enabled` is true."""
@@ -268,8 +268,9 @@ class Probes(Section):
     """Reachability probes, which move traffic away from clusters whose pods cannot be reached."""
 
     enabled: Annotated[Literal["auto", True, False], BeforeValidator(_auto_or_bool)] = "auto"
-    """`true`, `false`, or `auto`: on if the agent runs in a pod and uses its service account.
-    `false` also discards all verdicts. Reloads without a restart."""
+    """`true`, `false`, or `auto`: on if the agent runs in a pod and uses its service account, or
+    has a `directory` source and does not listen only on loopback. `false` also discards all
+    verdicts. Reloads without a restart."""
     exclude: tuple[Label, ...] = ()
     """Clusters that are not probed and never count as unreachable. The agent's own cluster here
     turns off local probes. Reloads without a restart."""

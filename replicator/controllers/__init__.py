@@ -8,9 +8,11 @@ For imports, a change queues a key (``queue_keys``). ``plan_writer`` takes it an
 
 1. ``inventory`` reads a ``service_view`` from the local cluster, the replica (``remote_view``) and
    the written slices (``own_slices``). ``unexported_imports`` keeps a ServiceImport for a while
-   after its last export.
+   after its last export. ``signers`` hides what a refused key signed, and ``reused_addresses``
+   the addresses of a stale cluster that another service has now.
 2. ``router`` runs the routing function on the ``route_inputs``, in which ``name_holders`` gives
-   each hostname to one cluster. ``probe_source`` connects the router to the prober, and
+   each hostname to one cluster. ``policy_reader`` finds the policy, which ``known_policies``
+   remembers. ``probe_source`` connects the router to the prober, and
    ``skipped_ports`` finds the ports that probes leave alone. ``probe_results``, ``node_index`` and
    ``changed_copies`` tell which services and clusters a change concerns.
 3. ``renderers`` turns the routes into writes. ``shared_addresses`` settles an address that several

@@ -23,8 +23,10 @@ from clusters.multicluster.merge import Merged, merge
 from clusters.multicluster.plan import foreign_import, is_held, observed_of
 from clusters.names import exporters_since, is_of_global_service
 from clusters.settings import NamespaceFilter
+from replicator.controllers.known_policies import KnownPolicies
 from replicator.controllers.own_slices import OwnSlices
 from replicator.controllers.remote_view import RemoteView
+from replicator.controllers.reused_addresses import ReusedAddresses, Stamped
 from replicator.controllers.service_view import ImportView, ServiceView
 from replicator.routing.model import Output
 from replicator.routing.staleness import Policy, Rule, Staleness
@@ -42,8 +44,7 @@ class InventorySettings:
     guard: Guard = field(default_factory=Guard)
     allowed: AllowLists = ANYWHERE
     namespaces: NamespaceFilter = field(default_factory=NamespaceFilter)
-    fallback: bool | Literal["auto"] | None = False
-    """None if ``target.fallback`` is not set: it is off, and ``doctor`` suggests it."""
+    fallback: bool | Literal["auto"] = False
     files: bool = False
     """The target is a directory, which holds nothing but EndpointSlices."""
     source_directory: bool = False
@@ -99,6 +100,8 @@ class Inventory:
         """Whether an address is in a local Node's pod CIDR; None if the agent does not know."""
         self.staleness = Staleness(settings.stale, clock.monotonic(), remote_view.heard_at())
         self.withdrawals = Withdrawals(settings.guard, self.staleness.silence)
+        self.reused = ReusedAddresses(self.services_of, self._last_known)
+        self.policies = KnownPolicies()
         self._slices = slices
         self._merges: dict[ServiceKey, _Merge] = {}
         self._complete: set[str] = set()
@@ -152,6 +155,7 @@ class Inventory:
             deletable=deletable,
             unconfirmed=unconfirmed,
             pods=self.source.pods(),
+            reused=self.reused.of(key),
             unheard=unheard,
             current=self.remote_view.current,
         )
@@ -245,6 +249,7 @@ class Inventory:
             self.listed = self.lacks_custom_resources = True
         if self.lacks_custom_resources:
             self.lacks_custom_resources = bool(self.source.health().overdue)
+        refused = self.remote_view.review_refused(self.written_clusters())
         remembered = (*self.written_clusters(), *self.staleness.silent_since)
         heard_at: dict[str, float | None] = {
             name: None for name in remembered if not self.remote_view.dropped(name)
@@ -254,10 +259,18 @@ class Inventory:
         policies = self.stale_policies()
         changed = self.staleness.review(heard_at, now, policies, current=self.remote_view.current)
         if self.remote_view.current:
-            return changed
+            return sorted({*changed, *refused})
         before = self._complete
         self._complete = set(filter(self.remote_view.deletable, heard_at))
-        return sorted({*changed, *(self._complete - before)})
+        return sorted({*changed, *refused, *(self._complete - before)})
+
+    def _last_known(self, cluster: str, key: ServiceKey) -> Stamped:
+        """Yield what a cluster published for a service, also if only our slices still tell."""
+        yield from self.remote_view.stamped(cluster, key)
+        if cluster in self.staleness.unheard:
+            for own_slice in self._slices.update(key, self.owned(key)):
+                if own_slice.cluster == cluster:
+                    yield from ((0, endpoint) for endpoint in own_slice.published)
 
     def _index_slices(self, key: ServiceKey) -> None:
         slices = self._slices.update(key, self.owned(key))

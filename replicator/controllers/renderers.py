@@ -38,6 +38,8 @@ class RoutedService:
     """The ServiceImport stays although no cluster exports the service."""
     impaired: Collection[str] = ()
     """The clusters that have an unreachable zone."""
+    lost_policy: Mapping[str, str] | None = None
+    """See :attr:`Circumstances.lost_policy`."""
 
     @property
     def key(self) -> ServiceKey:
@@ -171,6 +173,7 @@ class ObjectRenderer:
             last_valid=_last_valid(routed, Output.IMPORT),
             local=view.cluster,
             keep=routed.keep_import,
+            lost_policy=routed.lost_policy,
         )
         plan = import_plan(routed.key, merged, _rendered(routed, Output.IMPORT), observed, given)
         writes = _ordered(routed, Output.IMPORT, plan.changes)

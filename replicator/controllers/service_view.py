@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from math import inf
@@ -75,6 +75,8 @@ class ServiceView:
     """Whether a cluster's state is known to be complete, so endpoints missing from it are gone."""
     unconfirmed: frozenset[str]
     pods: Mapping[str, Mapping[Reference, str]]
+    reused: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """By stale cluster: the addresses that another cluster has given to another service."""
     unheard: frozenset[str] = frozenset()
     """Clusters whose replicated state comes from the journal and may be older than the slices."""
     outputs: tuple[Output, ...] = ()
@@ -148,7 +150,10 @@ class ServiceView:
                     last_known.setdefault(own_slice.cluster, []).extend(own_slice.published)
         for cluster, kept in self._under_service_ports(output, last_known).items():
             by_cluster[cluster] = _completed(by_cluster.get(cluster, ()), kept)
-        return {name: self._without_local_pods(name, by_cluster[name]) for name in by_cluster}
+        return {
+            name: self._without_local_pods(name, self._without_reused(name, endpoints))
+            for name, endpoints in by_cluster.items()
+        }
 
     def members(
         self, output: Output, by_cluster: Mapping[str, Sequence[Endpoint]]
@@ -224,6 +229,12 @@ class ServiceView:
         if local.ports:
             return DeclaredPorts(local.ports, local.target_ports, merged.ports)
         return DeclaredPorts(merged.decider.ports, (), merged.ports, merged.decider.cluster)
+
+    def _without_reused(self, cluster: str, endpoints: Sequence[Endpoint]) -> Sequence[Endpoint]:
+        """Drop the addresses of a stale cluster that would lead to another service."""
+        if not (reused := self.reused.get(cluster)):
+            return endpoints
+        return [endpoint for endpoint in endpoints if endpoint.address not in reused]
 
     def _without_local_pods(self, cluster: str, endpoints: Sequence[Endpoint]) -> Endpoints:
         """Drop remote addresses that would lead to a pod of this cluster."""

@@ -183,7 +183,7 @@ DECLARED: dict[tuple[Code, ...], Rule] = {
         "if target.mode is mcs, you can set nodeAgent.enabled to true instead",
     ),
     ("fallback_on_calico", "policies_not_read"): Rule(Trait.WARNING | Trait.SUGGESTION),
-    ("fallback_off", "fallback_unset", "path_mtu_unknown"): Rule(Trait.WARNING | Trait.SUGGESTION),
+    ("fallback_off", "path_mtu_unknown"): Rule(Trait.WARNING | Trait.SUGGESTION),
 }
 _RULES = {code: rule for codes, rule in DECLARED.items() for code in codes}
 

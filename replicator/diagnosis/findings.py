@@ -51,6 +51,7 @@ _OVERLAP_WARNINGS = frozenset({"OverlappingAddresses", "RemoteAddressesInPodCIDR
 _DIRECTORIES = frozenset({"source", "target"})
 """Resource names in directory mode, which need no prefix."""
 _STALE_EFFECTS = {
+    "avoid": "clients leave it where the other clusters can take the load",
     "keep": "its endpoints stay in use unless probes fail",
     "not-ready": "its endpoints are only a last resort",
     "withdraw": "its slices are deleted after stale.withdraw_after",
@@ -436,16 +437,11 @@ def notices_of(status: Status) -> list[Finding]:
 
 def _of_fallback(status: Status) -> Iterator[Finding]:
     routing = routing_of(status)
-    if service := routing.get("fallback_candidate"):
+    if (service := routing.get("fallback_candidate")) and routing.get("cilium"):
         message = f"global Services such as {service} fail over only while an agent is running"
-        hide = "or to false to hide this note"
-        if routing.get("cilium"):
-            message += ", because target.fallback is auto and the cluster has Cilium's CRDs"
-            cure = "set it to true if Cilium is uninstalled or has the fix named in consumers.md"
-            yield Finding("fallback_off", message, f"{cure}, {hide}")
-        else:
-            cure = "set target.fallback to auto so that kube-proxy fails over by itself"
-            yield Finding("fallback_unset", message, f"{cure}, {hide}")
+        message += ", because target.fallback is auto and the cluster has Cilium's CRDs"
+        cure = "set it to true if Cilium is uninstalled or has the fix named in consumers.md"
+        yield Finding("fallback_off", message, f"{cure}, or to false to hide this note")
     if service := routing.get("fallback_on_calico"):
         message = f"if Calico runs in eBPF mode, global Services such as {service} fail over only "
         message += "while an agent is running, because that mode ignores fallback endpoints"

@@ -50,7 +50,12 @@ class PathState:
     def services(self) -> set[ServiceKey]:
         """The services that have saved results."""
         named = {scope.service for scope in self.verdicts if scope.service}
-        return named | {port.service for port in self.anchors} | self.path.congested
+        return (
+            named
+            | {port.service for port in self.anchors}
+            | self.path.congested
+            | self.path.refusing
+        )
 
     def without(self, services: AbstractSet[ServiceKey]) -> PathState:
         """Return this state without the results of some services."""
@@ -58,7 +63,11 @@ class PathState:
             return self
         return replace(
             self,
-            path=replace(self.path, congested=self.path.congested - services),
+            path=replace(
+                self.path,
+                congested=self.path.congested - services,
+                refusing=self.path.refusing - services,
+            ),
             anchors=tuple(anchor for anchor in self.anchors if anchor.service not in services),
             verdicts={
                 scope: verdict

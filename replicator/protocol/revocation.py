@@ -71,11 +71,15 @@ class Refused:
         if not self.entries:
             return False
         key = fingerprint(certificate)
-        legacy = sha256(certificate.public_bytes(Encoding.DER)).hexdigest()
-        names = {_name(identity), key, key[:16], legacy[:32], legacy[:16]}
-        matches = {entry: key for entry in self.entries if entry.lower() in names}
+        digest = sha256(certificate.public_bytes(Encoding.DER)).hexdigest()
+        matches = dict.fromkeys(self.matching(_name(identity), key, digest), key)
         self.matched.update(matches)
         return bool(matches)
+
+    def matching(self, name: str, key: str, certificate_hash: str) -> list[str]:
+        """Return the entries that revoke a cluster or operator, its key or its certificate."""
+        names = {name, key, key[:16], certificate_hash[:32], certificate_hash[:16]}
+        return [entry for entry in self.entries if entry.lower() in names]
 
     def certificate_entries(self) -> list[tuple[str, str]]:
         """Return (entry, key ID) for the entries that matched by a certificate's hash."""

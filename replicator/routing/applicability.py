@@ -72,7 +72,9 @@ def applicable_policy(
         warnings.append(_NO_HOSTNAMES)
     if output is Output.IMPORT and headless and policy.affinity is not Affinity.NONE:
         return replace(policy, affinity=Affinity.NONE), [*warnings, _HEADLESS]
-    if policy.affinity is Affinity.REMOTE and not moves_local_clients(local, output):
+    # Plain slices list no local pod, so their readers can follow a preference for remote ones.
+    keeps_local_pods = output is not Output.SLICES and not moves_local_clients(local, output)
+    if policy.affinity is Affinity.REMOTE and keeps_local_pods:
         is_headless = local.global_service is not None and local.global_service.headless
         warnings.append(_HEADLESS_CANNOT_PREFER_REMOTE if is_headless else _CANNOT_PREFER_REMOTE)
         return replace(policy, affinity=Affinity.LOCAL), warnings

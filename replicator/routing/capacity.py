@@ -1,9 +1,9 @@
-"""Keeps lossy or recovering endpoints in use if the others cannot take their load.
+"""Keeps stale, lossy or recovering endpoints in use if the others cannot take their load.
 
-What does not answer is avoided without limit. Packet loss and recovery delays concern endpoints
-that serve clients, so routing *waives* them if the rest, further failover tiers included, is too
-small or times out itself. The rest is too small if it is less than half of the endpoints that would
-otherwise be used, with each impaired one counted at what it delivers.
+What does not answer is avoided without limit. Staleness, packet loss and recovery delays concern
+endpoints that may serve clients, so routing *waives* them if the rest, further failover tiers
+included, is too small or times out itself. The rest is too small if it is less than half of the
+endpoints that would otherwise be used, with each impaired one counted at what it delivers.
 """
 
 from __future__ import annotations
@@ -42,6 +42,14 @@ def waivers(inputs: Inputs) -> Iterator[Inputs]:
         if waived != inputs.conditions:
             inputs = replace(inputs, conditions=waived)
             yield inputs
+
+
+def without_staleness(inputs: Inputs) -> Inputs:
+    """Return routing inputs in which the stale policy ``avoid`` acts like ``keep``."""
+    conditions = {
+        name: replace(condition, outdated=False) for name, condition in inputs.conditions.items()
+    }
+    return replace(inputs, conditions=conditions)
 
 
 def still_waived(inputs: Inputs, waived: Waived) -> Inputs:
@@ -93,7 +101,9 @@ def can_take_load(
 
 def _delivered_percent(inputs: Inputs, cluster: str) -> int:
     condition = inputs.conditions.get(cluster, HEALTHY)
-    return 100 - condition.loss_percent if condition.lossy else _RECOVERING_PERCENT
+    if condition.lossy:
+        return 100 - condition.loss_percent
+    return 100 if condition.outdated else _RECOVERING_PERCENT
 
 
 def _with_room(inputs: Inputs, tiers: list[list[str]], remaining: Counts) -> int:

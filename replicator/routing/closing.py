@@ -192,7 +192,7 @@ def _planned_rule(
         return Stay.NOT_READY
     planned = part.state is State.ACTIVE or part.reason in _PLANNED
     if not condition.drained and not planned:
-        return Stay.UNCERTAIN
+        return Stay.STALE if condition.outdated else Stay.UNCERTAIN
     after = inputs.policy.close_after
     if after is None and condition.drained:
         after = condition.close_after

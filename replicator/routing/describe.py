@@ -88,7 +88,7 @@ def verdicts_on(cluster: str, part: ClusterRoute, condition: Condition) -> str:
     if condition.unreachable:
         return f"{cluster} {WORDING[Reason.UNREACHABLE].state}"
     phrases = []
-    if condition.stale:
+    if condition.stale or condition.outdated:
         phrases.append(f"{cluster} {WORDING[Reason.STALE].state}")
     if condition.service_unreachable:
         phrases.append(f"{cluster} {WORDING[Reason.SERVICE_UNREACHABLE].state}")

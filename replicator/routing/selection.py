@@ -21,6 +21,7 @@ class Rank(IntEnum):
 
     USABLE = 0
     LOSSY = 1
+    """Also a stale cluster under the policy ``avoid``. Both count only if the rest has room."""
     ZERO_WEIGHT = 2
     DRAINED = 4
     RECOVERING = 8
@@ -104,6 +105,8 @@ def _faults(condition: Condition, outage: Outage) -> Iterator[tuple[Rank, Reason
         yield Rank.ZERO_WEIGHT, Reason.ZERO_WEIGHT
     if condition.lossy:
         yield Rank.LOSSY, Reason.PACKET_LOSS
+    elif condition.outdated and not condition.stale and not outage.rank:
+        yield Rank.LOSSY, Reason.STALE
 
 
 def spread(key: ServiceKey, cluster: str) -> bytes:

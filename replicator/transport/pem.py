@@ -29,6 +29,7 @@ from replicator.protocol.signatures import PrivateKey, is_supported
 
 _BLOCK = re.compile(rb"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
 _SIZE_LIMIT = 1 << 20
+_KEY_RULE = b"*.key"
 _MODE_KEY = 0o600
 _MODE_PUBLIC = 0o644
 
@@ -123,13 +124,33 @@ def key_pem(key: PrivateKey) -> bytes:
 def write_new(files: Mapping[Path, bytes]) -> None:
     """Create and fsync the files, with mode 0600 for ``*.key``.
 
-    If any of the files already exists, none is written.
+    If any of the files already exists, none is written. Git is told to ignore the keys, because
+    users commit the Helm values beside them.
     """
     for path in files:
         if os.path.lexists(path):
             raise _exists(path)
     for path, data in files.items():
+        if path.suffix == ".key":
+            _hide_keys_from_git(path.parent)
         _write(path, data)
+
+
+def _hide_keys_from_git(folder: Path) -> None:
+    """Make ``*.key`` the last rule of the directory's ``.gitignore``, which no other overrides."""
+    path = folder / ".gitignore"
+    try:
+        rules = path.read_bytes() if path.exists() else b""
+        if rules.split()[-1:] != [_KEY_RULE]:
+            with path.open("ab") as file:
+                file.write((b"\n" if rules else b"") + _KEY_RULE + b"\n")
+    except OSError as error:
+        raise _not_written(path, error) from error
+
+
+def _not_written(path: Path, error: OSError) -> PkiError:
+    message = f"cannot write {path}: {error.strerror}"
+    return PkiError(message, cure="choose a writable directory", code="not_written")
 
 
 def _exists(path: Path) -> PkiError:
@@ -148,8 +169,7 @@ def _write(path: Path, data: bytes) -> None:
     except FileExistsError as error:
         raise _exists(path) from error
     except OSError as error:
-        message = f"cannot write {path}: {error.strerror}"
-        raise PkiError(message, cure="choose a writable directory", code="not_written") from error
+        raise _not_written(path, error) from error
 
 
 def make_folder(path: Path, mode: int = 0o755) -> None:

@@ -25,6 +25,8 @@ class FakeRemoteView:
         self.release = self.forget_deleted = lambda _: None
         self.rejected = self.rejecting = lambda _: []
         self.heard_at = dict
+        self.review_refused = lambda _: frozenset()
+        self.stamped = lambda *_: []
         self.expected = frozenset
         self.services = lambda: {CART}
         self.services_of = lambda cluster: {CART} if cluster in self.view(CART) else set()

@@ -9,16 +9,7 @@ from collections.abc import Iterator
 
 from clusters.model import LocalService, ServiceKey
 from clusters.names import IMPORT_KIND
-from clusters.policy import (
-    CLOSE_AFTER,
-    FAILOVER,
-    GLOBAL_DEFAULT,
-    HEALTH_SERVICE,
-    REST,
-    ROUTING_NAMES,
-    Affinity,
-    read_policy,
-)
+from clusters.policy import AFFINITY, CLOSE_AFTER, HEALTH_SERVICE, MIN_READY
 from clusters.problem import Problem
 from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.opt_in import GLOBAL_ANNOTATION
@@ -29,34 +20,13 @@ _MAKE_GLOBAL = f'annotate the Service with {GLOBAL_ANNOTATION}: "true"'
 
 
 def ignored_policy(config: Config, service: LocalService) -> Iterator[Problem]:
-    """Report a routing policy that the files of ``target.mode: directory`` do not follow."""
-    if config.target.mode != "directory" or not config.target.namespaces.admits_service(
-        service.key
-    ):
+    """Report the routing annotations that need a global Service, in ``target.mode: directory``."""
+    if config.target.mode != "directory" or service.global_service is not None:
         return
-    if not (names := _restrictions(service)):
-        return
-    cure = "set target.mode to mcs, which writes files only for global Services"
-    if config.source.kind != "directory":
-        cure = "use xDS or HTTP discovery, or set target.mode to mcs, which writes to the cluster"
-    yield Problem(
-        "policy_ignored",
-        f"{service.key}: the target files ignore {', '.join(names)}, and can list any cluster "
-        "as ready",
-        cure if service.global_service else f"{_MAKE_GLOBAL}, and {cure}",
-        services=(str(service.key),),
-    )
-
-
-def _restrictions(service: LocalService) -> list[str]:
-    """Return the annotations that would keep some cluster out of use."""
-    if service.global_service is None:
-        return [name for name in ROUTING_NAMES if name in service.misplaced]
-    annotations = service.global_service.annotations
-    policy, _ = read_policy(annotations, GLOBAL_DEFAULT)
-    if policy.affinity is Affinity.NONE:
-        return [] if REST in policy.failover.order else [FAILOVER]
-    return [name for name in ROUTING_NAMES if name in annotations] or ["the default affinity local"]
+    names = [name for name in (AFFINITY, MIN_READY) if name in service.misplaced]
+    if names and config.target.namespaces.admits_service(service.key):
+        message = f"{service.key}: the target files ignore {', '.join(names)}"
+        yield Problem("policy_ignored", message, _MAKE_GLOBAL, services=(str(service.key),))
 
 
 def ignored_objects(config: Config, source: ServiceCatalog, key: ServiceKey) -> Iterator[Problem]:
@@ -79,7 +49,7 @@ def _needing_api_server(
 ) -> Iterator[tuple[str, str]]:
     service = source.local(key).global_service
     if source.has(IMPORT_KIND, key):
-        cure = "delete it; a policy needs a global Service, and target.mode mcs for the files"
+        cure = "delete it; a policy needs a global Service"
         yield "the ServiceImport and its policy have no effect", cure
     if service is None:
         if config.target.mode == "mcs" and source.has("ServiceExport", key):

@@ -258,9 +258,7 @@ class RoutingReport:
     def _fallback_candidate(self, groups: list[_Group]) -> str | None:
         inventory = self.planner.inventory
         withheld = inventory.settings.fallback == "auto" and inventory.has_cilium
-        if inventory.settings.fallback is not None and not withheld:
-            return None
-        return self._first_with_fallback(groups)
+        return self._first_with_fallback(groups) if withheld else None
 
     def _fallback_on_calico(self, groups: list[_Group]) -> str | None:
         inventory = self.planner.inventory

@@ -130,7 +130,9 @@ def _without_caches(held, objects):
     router = copy(held)
     router.inventory = inventory = _inventory_without_caches(held.inventory, objects)
     router.inputs = inputs = copy(held.inputs)
-    inputs._inventory, inputs._policies, inputs.results = inventory, dict(inputs._policies), {}
+    inputs._inventory, inputs.results = inventory, {}
+    inputs.policies = reader = copy(inputs.policies)
+    reader._inventory, reader._policies = inventory, dict(reader._policies)
     inputs.set_paths(held.paths)
     inputs._name_holders = holders = copy(inputs._name_holders)
     holders._inventory, holders._services = inventory, deepcopy(holders._services)
@@ -147,6 +149,7 @@ def _inventory_without_caches(held, objects):
     inventory = copy(held)
     inventory.source = inventory.target = catalog
     inventory.owned, inventory._merges = catalog.owned, {}
+    inventory.policies = deepcopy(held.policies)
     inventory._slices = OwnSlices(held.settings.allowed)
     inventory.remote_view = copy(held.remote_view)
     inventory.remote_view._reads = {}

@@ -1,0 +1,140 @@
+"""Finds the policy of a service, also while its annotations are invalid, deleted or hidden."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from clusters.model import ExportValidity, Remark, ServiceKey
+from clusters.names import ANNOTATION_LAST_VALID, texts
+from clusters.policy import (
+    FAILOVER,
+    GLOBAL_DEFAULT,
+    IMPORT_DEFAULT,
+    FailoverOrder,
+    ServicePolicy,
+    client_annotations,
+    read_policy,
+    recorded_policy,
+)
+from replicator.controllers.inventory import Inventory
+from replicator.controllers.service_view import ServiceView
+from replicator.routing.model import (
+    Output,
+)
+
+
+class PolicyReader:
+    """Reads the policy annotations, and remembers each service's last valid policy."""
+
+    def __init__(self, inventory: Inventory) -> None:
+        self._inventory = inventory
+        self._policies: dict[tuple[ServiceKey, bool], tuple[str | None, ServicePolicy]] = {}
+        """By service and whether it is global: the annotated object's UID and its policy."""
+        self._hidden: set[ServiceKey] = set()
+        """The services whose policy a damaged or absent file may hide."""
+
+    def read(self, view: ServiceView, output: Output) -> tuple[ServicePolicy, list[Remark]]:
+        """Return the policy that an output follows, and warnings about its annotations."""
+        service = view.local.global_service
+        is_global = service is not None and output is not Output.IMPORT
+        manifest = view.imported.manifest if view.imported else None
+        if is_global and service is not None:
+            uid = service.uid
+            annotations = service.annotations
+            default = GLOBAL_DEFAULT
+        elif manifest is not None:
+            uid = manifest["metadata"].get("uid", "")
+            default = IMPORT_DEFAULT
+            annotations = {**self.lost_policy(view), **texts(manifest, "annotations")}
+        else:
+            return self._policy_without_object(view), []
+        last_uid, last = self._policies.get((view.key, is_global), (None, None))
+        if last_uid is None:
+            slices = view.slices_of(Output.GLOBAL if is_global else Output.IMPORT)
+            records = (
+                texts(own_slice.manifest, "annotations").get(ANNOTATION_LAST_VALID)
+                for own_slice in slices
+            )
+            record = next(filter(None, records), None)
+            last_uid = uid
+            last = recorded_policy(record, default) if record else None
+        policy, warnings = read_policy(
+            annotations, default, last if last_uid == uid else None, self._is_member
+        )
+        # A policy that was read before the slices were listed must not hide their record.
+        self._policies[view.key, is_global] = uid if self._inventory.listed else None, policy
+        return policy, [
+            warning
+            for warning in warnings
+            if self._inventory.remote_view.current or warning.reason != "UnknownCluster"
+        ]
+
+    def by_distance(self) -> set[ServiceKey]:
+        """Return the services whose failover order is ``nearest``."""
+        return {key for (key, _), (_, policy) in self._policies.items() if policy.failover.nearest}
+
+    def has_policy(self, key: ServiceKey) -> bool:
+        """Whether the last route of a service without an import followed a policy."""
+        return (key, True) in self._policies or bool(self._inventory.policies.annotations(key))
+
+    def pop_revealed(self) -> set[ServiceKey]:
+        """Return the services whose policy is no longer hidden."""
+        health = self._inventory.source.health()
+        revealed = {key for key in self._hidden if not health.may_hide(key)}
+        self._hidden -= revealed
+        if health.synced and not health.partial:
+            self._inventory.policies.is_complete = True
+        return revealed
+
+    def lost_policy(self, view: ServiceView) -> Mapping[str, str]:
+        """Return the annotations that a ServiceImport lacks only because it was deleted."""
+        manifest = view.imported.manifest if view.imported else None
+        own = client_annotations(texts(manifest or {}, "annotations"), self._is_member)
+        if manifest is not None:
+            self._inventory.policies.note(view.key, manifest["metadata"].get("uid", ""), own)
+        return {} if own else self._inventory.policies.annotations(view.key)
+
+    def prune(self, view: ServiceView) -> None:
+        """Forget the policies of objects that were deleted."""
+        if view.local.global_service is None:
+            self._policies.pop((view.key, True), None)
+        if view.imported is None or view.imported.manifest is None:
+            self._policies.pop((view.key, False), None)
+        if self._inventory.settings.source_directory:
+            self._note_source_policy(view)
+
+    def _note_source_policy(self, view: ServiceView) -> None:
+        """Record the policy in a source directory's files, unless a damaged one may hide it."""
+        local = view.local
+        annotations = (
+            {} if local.misplaced_failover is None else {FAILOVER: local.misplaced_failover}
+        )
+        if local.global_service is not None:
+            annotations = client_annotations(local.global_service.annotations, self._is_member)
+        has_service = local.export_validity is not ExportValidity.NO_SERVICE
+        if annotations or has_service or not self._inventory.source.health().may_hide(view.key):
+            self._hidden.discard(view.key)
+            if self._inventory.listed:
+                self._inventory.policies.note(view.key, "", annotations)
+        else:
+            self._hidden.add(view.key)
+
+    def _is_member(self, name: str) -> bool:
+        remote_view = self._inventory.remote_view
+        if name == self._inventory.settings.cluster:
+            return True
+        # During startup any name may be a member, which would make a typo a valid list.
+        return remote_view.member(name) if remote_view.current else name in remote_view.expected()
+
+    def _policy_without_object(self, view: ServiceView) -> ServicePolicy:
+        """Return the policy of a service that has neither a global Service nor a ServiceImport."""
+        policies = self._inventory.policies
+        annotations = policies.annotations(view.key)
+        if view.key in self._hidden and not annotations and not policies.is_complete:
+            # Nothing records the policy, but the slices list no cluster that it forbids.
+            listed = {part.cluster for part in view.slices if part.has_serving}
+            return replace(IMPORT_DEFAULT, failover=FailoverOrder(tuple(sorted(listed))))
+        if not annotations and view.local.misplaced_failover is not None:
+            annotations = {FAILOVER: view.local.misplaced_failover}
+        return read_policy(annotations, IMPORT_DEFAULT, known=self._is_member)[0]

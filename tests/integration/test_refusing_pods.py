@@ -1,0 +1,65 @@
+"""Pods that have always refused connections, as with a wrong ``targetPort``."""
+
+import shutil
+
+import pytest
+
+from testbed.virtual.virtual_loop import in_virtual_time
+from tests.integration.client_view import clusters_in_use, follow, on_api_servers
+
+
+@pytest.mark.parametrize("others", [[], ["web"]], ids=["alone", "beside a working service"])
+@in_virtual_time
+async def test_clients_use_the_cluster_that_accepts_until_the_port_is_corrected(tmp_path, others):
+    async with on_api_servers(tmp_path) as agents:
+        agents.deploy_everywhere(*others)
+        agents.deploy("fjord", pod=None)
+        agents.deploy("west", target=9999)
+        agents.deploy("north")
+        await agents.settle(30)
+        seen = follow(agents, lambda: clusters_in_use(agents))
+        await agents.stop("fjord")
+        shutil.rmtree(tmp_path / "fjord/state")
+        await agents.settle(30)
+        assert seen == [{"north"}]
+        agents.deploy("west")
+        await agents.clock.sleep(30)
+        assert clusters_in_use(agents) == {"west", "north"}
+
+
+@in_virtual_time
+async def test_doctor_names_the_refusing_cluster(tmp_path, capsys):
+    async with on_api_servers(tmp_path, capsys) as agents:
+        agents.deploy_everywhere("web")
+        agents.deploy("fjord", pod=None)
+        agents.deploy("west", target=9999)
+        agents.deploy("north")
+        await agents.settle(30)
+        result = await agents.command("doctor")
+        assert result.status == 1
+        assert "SHOW" in result.out
+
+
+@in_virtual_time
+async def test_a_policy_that_rejects_probes_in_every_cluster_moves_nothing(tmp_path):
+    async with on_api_servers(tmp_path) as agents:
+        agents.deploy_everywhere("web")
+        agents.deploy("fjord", pod=None)
+        agents.deploy("west", target=9999)
+        agents.deploy("north", target=9999)
+        await agents.settle(3)
+        seen = follow(agents, lambda: clusters_in_use(agents))
+        await agents.clock.sleep(60)
+        assert seen == [{"west", "north"}]
+
+
+@in_virtual_time
+async def test_refusing_pods_remain_a_last_resort(tmp_path):
+    async with on_api_servers(tmp_path) as agents:
+        agents.deploy("fjord", pod=None)
+        agents.deploy("west", target=9999)
+        agents.deploy("north")
+        await agents.settle(30)
+        agents.deploy("north", pod="unready")
+        await agents.clock.sleep(3)
+        assert clusters_in_use(agents) == {"west"}
