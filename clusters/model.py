@@ -458,10 +458,12 @@ class SliceChange:
     subresource: str = ""
     """``status`` to write the status subresource, or "" to write the main resource."""
     priority: Priority = field(default=Priority.LIVE, compare=False)
+    is_barrier: bool = field(default=False, compare=False)
+    """If this write fails, the rest of its plan must not be written."""
 
     def with_priority(self, priority: Priority) -> SliceChange:
         """Return a copy, faster than ``dataclasses.replace``; a failover makes one per write."""
-        return SliceChange(self.op, self.manifest, self.subresource, priority)
+        return SliceChange(self.op, self.manifest, self.subresource, priority, self.is_barrier)
 
     @property
     def kind(self) -> str:

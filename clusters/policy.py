@@ -26,6 +26,7 @@ HEALTH_SERVICE = f"{PREFIX}health-service"
 FALLBACK = f"{PREFIX}fallback"
 CLOSE_AFTER = f"{PREFIX}close-connections-after"
 HOSTNAMES = f"{PREFIX}hostnames"
+SINGLE_WRITER = f"{PREFIX}single-writer"
 REST = "*"
 """In a ``failover`` list: every cluster that the list does not name."""
 _NEAREST = "nearest"
@@ -145,7 +146,7 @@ ROUTING_ANNOTATIONS = (
 ROUTING_NAMES = tuple(annotation.name for annotation in ROUTING_ANNOTATIONS)
 _OF_CLIENTS = (*ROUTING_NAMES, BACKEND, FALLBACK, CLOSE_AFTER, HOSTNAMES)
 """The annotations that belong in the clients' cluster."""
-ANNOTATIONS = (*_OF_CLIENTS, PROBE, HEALTH_SERVICE)
+ANNOTATIONS = (*_OF_CLIENTS, PROBE, HEALTH_SERVICE, SINGLE_WRITER)
 _NAMES = [name.removeprefix(PREFIX) for name in ANNOTATIONS]
 
 
@@ -235,7 +236,9 @@ def _similarity_to_failover(name: str) -> float:
 
 def client_annotations(annotations: Mapping[str, str], known: _Known) -> dict[str, str]:
     """Return the annotations that belong in the clients' cluster, under their correct keys."""
-    policy = {name: annotations[name] for name in policy_names(annotations)}
+    policy = {
+        name: annotations[name] for name in (*_OF_CLIENTS, SINGLE_WRITER) if name in annotations
+    }
     failover = failover_of(annotations, known)
     return policy if failover is None else policy | {FAILOVER: failover}
 

@@ -25,6 +25,12 @@ from clusters.reading.opt_in import (
     is_true,
     opt_in_typos,
 )
+from clusters.reading.single_writer import (
+    BY_SELECTOR,
+    WRITER_PROPERTY,
+    annotated_claim,
+    selects_primary,
+)
 from clusters.settings import ExportMode
 from clusters.skipped_ports import skipped_names
 
@@ -32,7 +38,7 @@ PROBE_PROPERTY = "probe"
 """Exported as False by a Service that must not be probed from any cluster."""
 SKIPPED_PORTS_PROPERTY = "skippedPorts"
 """The names of the ports that a global Service or its backend declares as SSH or MySQL."""
-_ABOUT_PROBES = PROBE_PROPERTY, SKIPPED_PORTS_PROPERTY
+ROUTING_PROPERTIES = PROBE_PROPERTY, SKIPPED_PORTS_PROPERTY, WRITER_PROPERTY
 _EXTERNAL_NAME = "ExternalName"
 _NO_ENDPOINTS = f"a Service of type {_EXTERNAL_NAME}; change its type to ClusterIP"
 _MAX_EXPORTED_BYTES = 16 * 1024
@@ -57,6 +63,7 @@ class ServiceFacts:
     typos: tuple[Skipped, ...] = ()
     ports: tuple[Port, ...] = ()
     target_ports: tuple[Port, ...] = ()
+    selects_primary: bool = False
     misplaced_failover: str | None = None
 
 
@@ -119,6 +126,7 @@ def service_facts(
         )
     if not allows_probes(annotations):
         properties[PROBE_PROPERTY] = False
+    properties[WRITER_PROPERTY] = annotated_claim(annotations)
     if type(timeout) is int and 0 < timeout <= _MAX_TIMEOUT:
         properties["sessionAffinityConfig"] = {"clientIP": {"timeoutSeconds": timeout}}
     if isinstance(families, list):
@@ -136,6 +144,7 @@ def service_facts(
         misplaced=() if global_service else policy_names(annotations),
         misplaced_failover=None if global_service else failover_of(annotations),
         typos=tuple(Skipped(BAD_ANNOTATION, str(reference), detail=typo) for typo in typos),
+        selects_primary=selects_primary(mapping(spec.get("selector")), texts(manifest, "labels")),
         ports=ports or (),
         target_ports=_target_ports(spec.get("ports")) if ports else (),
     )
@@ -162,10 +171,11 @@ def _exported_texts(value: object) -> dict[str, str] | None:
 def export_facts(manifest: Manifest) -> ExportFacts:
     """Read a ServiceExport object."""
     spec = mapping(manifest.get("spec"))
-    properties = {
+    properties: dict[str, Any] = {
         name: _exported_texts(spec.get(name)) for name in ("exportedLabels", "exportedAnnotations")
     }
     annotations = texts(manifest, "annotations") | (properties["exportedAnnotations"] or {})
+    properties[WRITER_PROPERTY] = annotated_claim(annotations)
     misplaced = policy_names(annotations)
     marked = is_true(annotations, GLOBAL_ANNOTATION)
     return ExportFacts(
@@ -225,16 +235,27 @@ def export_state(
     if service is None and not has_endpoints:
         return None
     properties = () if service is None else _with_skipped_ports(service, backend)
+    if service is not None and (claim := _writer_claim(service, backend)):
+        properties = _sorted({WRITER_PROPERTY: claim} | dict(properties))
     if mode is ExportMode.SERVICE_EXPORT and export is not None:
-        return ExportedService(export.created_at, tuple(sorted((*properties, *export.properties))))
+        return ExportedService(export.created_at, _sorted(dict((*properties, *export.properties))))
     if mode is ExportMode.ALL or (
         mode is ExportMode.ANNOTATED and service is not None and service.annotated
     ):
         return ExportedService(None if service is None else service.created_at, properties)
-    opt_out = tuple(item for item in properties if item[0] in _ABOUT_PROBES)
+    opt_out = tuple(item for item in properties if item[0] in ROUTING_PROPERTIES)
     return (
         ExportedService(service.created_at, opt_out) if service and service.global_service else None
     )
+
+
+def _writer_claim(service: ServiceFacts, backend: ServiceFacts | None) -> str | None:
+    """Return what a Service says about a single writer, apart from its own annotation."""
+    if backend is not None and (claim := dict(backend.properties).get(WRITER_PROPERTY)):
+        return str(claim)
+    is_selected = service.selects_primary or (backend is not None and backend.selects_primary)
+    # A headless Service only gives its pods their names.
+    return BY_SELECTOR if is_selected and ("type", "Headless") not in service.properties else None
 
 
 def _with_skipped_ports(service: ServiceFacts, backend: ServiceFacts | None) -> Properties:

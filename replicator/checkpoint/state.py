@@ -79,6 +79,7 @@ class AgentState:
             signers=inventory.remote_view.signers.by_cluster,
             policies=inventory.policies.saved(),
             has_all_policies=inventory.policies.is_complete,
+            writers=self.router.inputs.writers.saved,
         )
 
     def merge(self, checkpoint: Checkpoint, *, health: bool) -> None:
@@ -102,6 +103,7 @@ class AgentState:
             inventory = self.router.inventory
             inventory.remote_view.signers.restore(checkpoint.signers)
             inventory.policies.restore(checkpoint.policies, is_complete=checkpoint.has_all_policies)
+            self.router.inputs.writers.restore(checkpoint.writers)
             self._restore_heard(checkpoint)
             self._restore_paths(checkpoint)
             self.router.set_link_bands({**checkpoint.link_bands, **self.router.inputs.link_bands})

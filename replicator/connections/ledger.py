@@ -142,12 +142,13 @@ class Ledger:
             size += len(decided)
             moves = known.get(service) or Moves()
             moves.follow(decided, previews[service].inputs, wall_ns)
-            if decided:
+            if decided or previews[service].inputs.only_cluster:
                 self._moves.setdefault(key, {})[service] = moves
             weights = self.weights.get(str(key), {}).get(service, {})
             displaced = reweighting.displaced(weights, previews[service].route)
             for address, port in _kept(decided, displaced, view.cluster):
                 kept.setdefault(port, set()).add(address)
+            decided |= moves.writers.unlisted(decided, previews[service].inputs, wall_ns, ORDER_NS)
             closings = {
                 b: decision for b, decision in decided.items() if isinstance(decision[1], Closing)
             }

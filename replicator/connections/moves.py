@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from replicator.connections.backends import Decided
+from replicator.connections.former_writers import FormerWriters
 from replicator.routing.closing import Stay
 from replicator.routing.model import Inputs
 
@@ -23,6 +24,7 @@ class Moves:
     drained: frozenset[str] = frozenset()
     """The drained clusters."""
     newly_drained: frozenset[str] = frozenset()
+    writers: FormerWriters = field(default_factory=FormerWriters)
 
     def closing_began(self, addresses: frozenset[str], ends_ns: int) -> None:
         """Note that a planned order is due. A later order for the same move does not extend it."""

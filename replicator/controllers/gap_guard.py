@@ -26,6 +26,8 @@ def guarded(
     endpoints are removed at once, or after :data:`GRACE_SECONDS` if they are the last ready ones.
     The same applies to fallback endpoints.
     """
+    if not change.is_barrier and any(write.is_barrier for write in failed):
+        return None  # Two writers would be worse than a gap.
     slices = {
         manifest["metadata"]["name"]: manifest
         for manifest in owned

@@ -88,6 +88,8 @@ class ServiceView:
     """The hostname clashes to record in the slices; it is set when the global Service is routed."""
     names_review_at: float = inf
     """When that record may change without any change to the service."""
+    writer_review_at: float = inf
+    """When the service's single writer may change without any change to the service."""
     current: bool = True
     """Whether the initial sync is complete."""
     exports: Mapping[str, ExportedService] | None = None

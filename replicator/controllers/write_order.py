@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from enum import IntEnum, auto
 from math import inf
 from typing import NamedTuple
@@ -10,7 +11,7 @@ from typing import NamedTuple
 from clusters.model import ChangeOp, Manifest, Priority, SliceChange
 from clusters.names import LABEL_SOURCE_CLUSTER, source_cluster_of, text_of
 from replicator.controllers.own_slices import OwnSlice, ready_addresses, serving_addresses
-from replicator.routing.model import Reason, Route, State
+from replicator.routing.model import Reason, Route, State, WriterBasis
 from replicator.routing.reasons import UNREACHABLE_REASONS
 from replicator.routing.selection import spread
 
@@ -118,8 +119,25 @@ def ordered(
     phased = [(_phase(write, route, dead, served=served), write) for write in writes]
     if len(phased) > 1:
         phased.sort(key=lambda pair: _rank(pair[0], pair[1], route))
-    in_order = _prioritized(phased, served=served)
+    in_order = _former_writers_first(_prioritized(phased, served=served), route, existing)
     return [next(in_order) if change.kind == "EndpointSlice" else change for change in changes]
+
+
+def _former_writers_first(
+    changes: Iterator[SliceChange], route: Route, existing: Mapping[str, Manifest]
+) -> Iterator[SliceChange]:
+    """Turn a single writer's old cluster off before the new one on, because a gap loses no data."""
+    writer = route.summary.writer
+    if writer is None or not writer.cluster or writer.basis is WriterBasis.READINESS:
+        yield from changes
+        return
+    others = []
+    for change in changes:
+        if _source(change) != writer.cluster and serving_addresses(existing.get(change.name, {})):
+            yield replace(change, priority=Priority.RESTORE, is_barrier=True)
+        else:
+            others.append(change)
+    yield from others
 
 
 def _dead_in_use(writes: Sequence[_Write], route: Route) -> float:

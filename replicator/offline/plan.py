@@ -30,6 +30,7 @@ from clusters.multicluster.plan import managed
 from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.exports import SKIPPED_PORTS_PROPERTY
 from clusters.reading.objects import service_label
+from clusters.reading.single_writer import WRITER_PROPERTY
 from clusters.settings import ExportMode, NamespaceFilter
 from clusters.slices.observed import is_proxied, observe
 from replicator.config import Config
@@ -122,7 +123,7 @@ class _FileCluster(ServiceCatalog):
         if not self.lists_endpoints(local):
             local = replace(local, endpoints=self._with_target_refs(published))
         properties = () if local.export is None else local.export.properties
-        described = any(name != SKIPPED_PORTS_PROPERTY for name, _ in properties)
+        described = bool(dict(properties).keys() - {SKIPPED_PORTS_PROPERTY, WRITER_PROPERTY})
         return local if described else replace(local, export=published.export)
 
     def _with_target_refs(self, published: LocalService) -> tuple[Endpoint, ...]:

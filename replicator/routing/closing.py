@@ -4,7 +4,8 @@ A route only steers new connections. The connections to an endpoint that it turn
 
 - at once if a verdict of unreachability covers it, and the connections themselves are silent;
 - after the service's delay, or else the drain's, if a drain, a weight or the policy turned it off;
-- never if its cluster is stale, or marked it as not ready or terminating;
+- at once if the service's single writer has moved to another cluster;
+- otherwise never if its cluster is stale, or marked it as not ready or terminating;
 - never for packet loss, or while Kubernetes itself lists the endpoint.
 
 Nothing is closed unless another usable endpoint serves the same port and address family. A last
@@ -129,9 +130,11 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
         condition = inputs.conditions.get(name, HEALTHY)
         for routed, published in zip(part.endpoints, part.published, strict=True):
             rule = _rule(inputs, condition, part, published, risky=risky)
+            is_demoted = part.reason is Reason.NOT_WRITER and not published.ready
+            is_listed = condition.always_listed and not is_demoted
             may_switch = _may_switch_family(inputs, part, published, rule)
             for backend in backends_of(routed):
-                if backend.socket in in_use or condition.always_listed:
+                if backend.socket in in_use or is_listed:
                     decided[backend] = Stay.IN_USE
                     continue
                 other_family_serves = may_switch and backend.purpose[:2] in served_ports
@@ -164,6 +167,8 @@ def _rule(
     """
     if inputs.policy.keeps_connections:
         return Stay.EXEMPT
+    if part.reason is Reason.NOT_WRITER:
+        return Closing(0.0)  # A stock Redis client would keep a read-only connection for ever.
     if condition.unreachable or published.zone in condition.unreachable_zones:
         return Closing(0.0, outage=True, narrow=condition.responsive or condition.lossy)
     planned = _planned_rule(inputs, condition, part, published)

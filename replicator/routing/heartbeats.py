@@ -113,6 +113,11 @@ class Heartbeats:
             return Liveness.SILENT
         return Liveness.UNSURE if record.heard_at == record.back_at else Liveness.HEARD
 
+    def is_silent(self, cluster: str, limit: float, now: float) -> bool:
+        """Whether a cluster that should exist has sent no heartbeat for ``limit`` seconds."""
+        since = self.began(cluster) if cluster in self._records else self._start
+        return now - since >= limit
+
     def is_steady(self, cluster: str, seconds: float, now: float) -> bool:
         """Whether a cluster has sent heartbeats for ``seconds`` since their last long gap, if any.
 

@@ -40,7 +40,10 @@ class Effect(StrEnum):
 def without(inputs: Inputs, cluster: str) -> Inputs:
     """Return a service's routing inputs as they would be if a cluster were lost."""
     endpoints = {name: offered for name, offered in inputs.endpoints.items() if name != cluster}
-    return replace(inputs, endpoints=endpoints)
+    writer = inputs.writer
+    if writer is not None and writer.cluster == cluster and writer.heir:
+        writer = writer._replace(cluster=writer.heir, heir="")
+    return replace(inputs, endpoints=endpoints, writer=writer)
 
 
 def ready_for_clients(inputs: Inputs, parts: Iterable[ClusterRoute]) -> int:

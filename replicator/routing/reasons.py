@@ -28,6 +28,9 @@ class Reason(StrEnum):
     """Only as a cause: the local cluster has fewer ready endpoints than ``min-ready``."""
     NOT_LISTED = "not_listed"
     """A strict ``failover`` list does not name the cluster."""
+    WRITER = "writer"
+    """Active because the service has a single writer, which is in this cluster."""
+    NOT_WRITER = "not_writer"
     ZERO_WEIGHT = "zero_weight"
     DRAINED = "drained"
     STALE = "stale"
@@ -89,6 +92,8 @@ WORDING: dict[str, Wording] = {
     Reason.NO_READY_ENDPOINTS: Wording("has no ready endpoints"),
     Reason.BELOW_MIN_READY: Wording("has fewer ready endpoints than min-ready"),
     Reason.NOT_LISTED: Wording("is not in the failover list"),
+    Reason.WRITER: Wording("has the single writer"),
+    Reason.NOT_WRITER: Wording("does not have the single writer"),
     Reason.ZERO_WEIGHT: Wording("has weight 0"),
     Reason.DRAINED: Wording("is drained"),
     Reason.TERMINATING: Wording("has only terminating endpoints"),

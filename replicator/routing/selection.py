@@ -80,6 +80,8 @@ def rank_of(
     """
     if cluster != inputs.local and not inputs.policy.failover.permits(cluster):
         return Rank.FORBIDDEN, Reason.NOT_LISTED
+    if inputs.writer is not None and inputs.only_cluster not in {"", cluster}:
+        return Rank.FORBIDDEN, Reason.NOT_WRITER
     condition = inputs.conditions.get(cluster, HEALTHY)
     outage = outage or outage_of(inputs.key, condition)
     if not (faults := list(_faults(condition, outage))):
@@ -116,6 +118,15 @@ def spread(key: ServiceKey, cluster: str) -> bytes:
 
 def tiers_of(inputs: Inputs) -> list[list[str]]:
     """Return a service's clusters in failover order, as sets that get traffic together."""
+    tiers = _tiers_by_policy(inputs)
+    if inputs.writer is None or not (writer := inputs.writer.cluster):
+        return tiers
+    if inputs.only_cluster:
+        return [[writer]]
+    return [[writer], *([name for name in tier if name != writer] for tier in tiers)]
+
+
+def _tiers_by_policy(inputs: Inputs) -> list[list[str]]:
     failover = inputs.policy.failover
     local = [inputs.local]
     remote = [name for name in inputs.endpoints if name != inputs.local and failover.permits(name)]

@@ -24,7 +24,8 @@ def write_service(agents, policy):
 
 async def discovered(agents):
     items = (await agents.command("export", "prometheus", "shop/cart")).document
-    targets = (target.partition(":")[0] for item in items for target in item["targets"])
+    ready = (item for item in items if item["labels"]["__meta_replicator_ready"] == "true")
+    targets = (target.partition(":")[0] for item in ready for target in item["targets"])
     return {agents.clusters.pods[address].cluster for address in targets}
 
 

@@ -60,7 +60,7 @@ async def test_a_stale_cluster_stays_in_use_without_a_working_backup(tmp_path, c
             agents.dropped.add(agents.addresses("north", "cart")[0])
         await agents.settle(15)
         if backup == "drained":
-            await agents.decide("fjord", "drain", "north", "on")
+            await agents.decide("fjord", "drain", "north", "drained")
         await agents.stop("west")
         await agents.clock.sleep(STALE)
         assert clusters_in_use(agents) == {"west"}

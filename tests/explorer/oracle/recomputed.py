@@ -131,6 +131,9 @@ def _without_caches(held, objects):
     router.inventory = inventory = _inventory_without_caches(held.inventory, objects)
     router.inputs = inputs = copy(held.inputs)
     inputs._inventory, inputs.results = inventory, {}
+    inputs.writers = writers = copy(inputs.writers)
+    writers._inventory, writers._successions = inventory, deepcopy(writers._successions)
+    writers._elected_since = dict(writers._elected_since)
     inputs.policies = reader = copy(inputs.policies)
     reader._inventory, reader._policies = inventory, dict(reader._policies)
     inputs.set_paths(held.paths)

@@ -1,0 +1,247 @@
+"""Recognizes the services that have a single writer, and remembers the succession of each.
+
+:mod:`replicator.routing.succession` has the rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+from clusters.model import ExportedService, Remark, ServiceKey
+from clusters.names import is_dns_label, texts
+from clusters.policy import BACKEND, SINGLE_WRITER
+from clusters.reading.single_writer import BY_SELECTOR, WRITER_PROPERTY, annotated_claim
+from replicator.controllers.inventory import Inventory
+from replicator.controllers.service_view import ServiceView
+from replicator.origins.decisions import FULL_WEIGHT
+from replicator.routing.decide import route
+from replicator.routing.model import Inputs, Output, Writer, WriterBasis
+from replicator.routing.outages import Outages
+from replicator.routing.selection import Rank, outage_of
+from replicator.routing.succession import (
+    SETTLED_SECONDS,
+    SILENT_SECONDS,
+    SavedSuccession,
+    Sighting,
+    Succession,
+    is_disproved,
+    looks_elected,
+)
+from replicator.units import listed
+
+SEVERAL_WRITERS = "SeveralWriters"
+_ON = "true"
+_OFF = "false"
+
+
+class Clients(NamedTuple):
+    """Those who share a succession. A global Service and an import can permit other clusters."""
+
+    service: ServiceKey
+    is_global: bool
+
+
+class SingleWriters:
+    """The succession of each service that has, or may have, a single writer."""
+
+    def __init__(
+        self, inventory: Inventory, monotonic: Callable[[], float], restored: Callable[[], bool]
+    ) -> None:
+        """``restored()`` says whether the checkpoint is applied."""
+        self._inventory = inventory
+        self._monotonic = monotonic
+        self._restored = restored
+        self._successions: dict[Clients, Succession] = {}
+        self._elected_since: dict[Clients, float] = {}
+        self.saved: Mapping[Clients, SavedSuccession] = {}
+        """What the next leader needs. It is the same object until something changes."""
+
+    def restore(self, saved: Mapping[Clients, SavedSuccession]) -> None:
+        """Continue from a previous leader, except where this one has already routed clients."""
+        for clients, succession in saved.items():
+            if not self._restored() or clients not in self._successions:
+                self._successions[clients] = Succession.restored(succession)
+        self.saved = {clients: known.saved for clients, known in self._successions.items()}
+
+    def forget(self, key: ServiceKey) -> None:
+        """Drop a service that no longer exists."""
+        for is_global in (False, True):
+            self._elected_since.pop(Clients(key, is_global), None)
+            self._store(Clients(key, is_global), None)
+
+    def limit(
+        self, view: ServiceView, output: Output, inputs: Inputs
+    ) -> tuple[Inputs, list[Remark]]:
+        """Return ``inputs`` with the service's writer, if it has a single one, and warnings."""
+        if inputs.members or not self._inventory.listed:
+            return inputs, []
+        now = self._monotonic()
+        service = view.local.global_service
+        clients = Clients(view.key, service is not None and output is not Output.IMPORT)
+        claims = self._claims(view, clients)
+        basis = self._basis(view, clients, claims, inputs)
+        if basis is None:
+            self._store(clients, None)
+            return inputs, []
+        seen = self._sighting(inputs, claims, now)
+        succession = self._successions.get(clients)
+        if succession is None or (succession.writer and not _permits(inputs, succession.writer)):
+            succession = Succession(basis)
+        succession.basis = basis
+        if view.current and not succession.has_begun:
+            succession.begin(seen, _in_use(view, output, inputs, seen))
+        if view.current or succession.writer or seen.named:
+            succession.follow(seen, now)
+        is_wrong_guess = basis is WriterBasis.READINESS and succession.replicas
+        if is_wrong_guess or is_disproved(basis, inputs.endpoints, seen):
+            self._store(clients, None)
+            return inputs, []
+        self._store(clients, succession)
+        view.writer_review_at = min(view.writer_review_at, succession.review_at)
+        # Clients cannot leave a local pod that Kubernetes lists, and a second cluster is no help.
+        is_stuck = output is Output.GLOBAL and bool(service and service.selects)
+        is_stuck = is_stuck and inputs.local in seen.ready
+        writer = Writer(
+            succession.writer,
+            basis,
+            heir=min(succession.heirs(seen) & seen.working, default=""),
+            rivals=tuple(sorted(succession.rivals(seen, now))),
+        )
+        warnings = list(_warnings(inputs.local, claims, writer, seen, is_stuck=is_stuck))
+        return _with_writer(inputs, writer, is_stuck=is_stuck), warnings
+
+    def _store(self, clients: Clients, succession: Succession | None) -> None:
+        if succession is None:
+            if self._successions.pop(clients, None) is not None:
+                self.saved = {other: self.saved[other] for other in self._successions}
+            return
+        self._successions[clients] = succession
+        if self.saved.get(clients) != succession.saved:
+            self.saved = {**self.saved, clients: succession.saved}
+
+    def _claims(self, view: ServiceView, clients: Clients) -> set[str]:
+        """Return what the annotations and selectors of all clusters say."""
+        own = _claim_of(view.local.export)
+        manifest = view.imported.manifest if view.imported else None
+        if not clients.is_global:
+            annotations = self._inventory.policies.annotations(view.key)
+            own = annotated_claim({**annotations, **texts(manifest or {}, "annotations")}) or own
+        if own == _OFF:
+            return {_OFF}
+        remote = map(_claim_of, self._inventory.exports_of(view).values())
+        claims = {claim for claim in (own, *remote) if claim}
+        return claims - {_OFF} or claims
+
+    def _basis(
+        self, view: ServiceView, clients: Clients, claims: set[str], inputs: Inputs
+    ) -> WriterBasis | None:
+        """Return why a service counts as having a single writer; None if it does not."""
+        now = self._monotonic()
+        elected_since = self._elected_since.pop(clients, now)
+        if claims:
+            if claims == {_OFF}:
+                return None
+            return WriterBasis.SELECTOR if claims == {BY_SELECTOR} else WriterBasis.ANNOTATION
+        if (known := self._successions.get(clients)) is not None:
+            # A new leader may still lack the export that makes the claim.
+            may_lack_claim = not view.current or bool(view.incomplete(view.slices))
+            if known.basis is WriterBasis.READINESS or may_lack_claim:
+                return known.basis
+        if not looks_elected(inputs.endpoints.values()):
+            return None
+        if now - elected_since >= SETTLED_SECONDS:
+            return WriterBasis.READINESS
+        self._elected_since[clients] = elected_since
+        view.writer_review_at = min(view.writer_review_at, elected_since + SETTLED_SECONDS)
+        return None
+
+    def _sighting(self, inputs: Inputs, claims: set[str], now: float) -> Sighting:
+        remote_view = self._inventory.remote_view
+        silence = self._inventory.staleness.silence
+        ready = frozenset(
+            name
+            for name, endpoints in inputs.endpoints.items()
+            if endpoints.ready and _permits(inputs, name)
+        )
+        remote = self._inventory.remote_clusters()
+        unknown = frozenset(name for name in remote if not remote_view.deletable(name))
+        silent = frozenset(name for name in remote if silence.is_silent(name, SILENT_SECONDS, now))
+        outages = Outages(inputs)
+        failing = frozenset(name for name in ready if _fails_probes(inputs, outages, name))
+        named = frozenset(
+            name
+            for name in filter(is_dns_label, claims - {_ON, _OFF})
+            if name == inputs.local or name in remote or remote_view.member(name)
+        )
+        return Sighting(ready, unknown, silent, failing, named)
+
+
+def _claim_of(export: ExportedService | None) -> str | None:
+    for name, claim in export.properties if export else ():
+        if name == WRITER_PROPERTY and isinstance(claim, str):
+            return claim
+    return None
+
+
+def _permits(inputs: Inputs, cluster: str) -> bool:
+    return cluster == inputs.local or inputs.policy.failover.permits(cluster)
+
+
+def _fails_probes(inputs: Inputs, outages: Outages, cluster: str) -> bool:
+    """Whether none of a cluster's ready pods answers. A recovering pod does."""
+    whole = outage_of(inputs.key, inputs.conditions[cluster])
+    return min(outages.remaining.get(cluster, {}).values(), default=whole).rank > Rank.RECOVERING
+
+
+def _in_use(view: ServiceView, output: Output, inputs: Inputs, seen: Sighting) -> set[str]:
+    """Return the Ready clusters that clients use, or would use under ordinary routing."""
+    chosen = set(route(inputs).active) & seen.ready
+    written = {part.cluster for part in view.slices_of(output) if part.has_ready} & seen.ready
+    # After a lost checkpoint, the slices still show the previous leader's choice.
+    return written if len(written) == 1 and inputs.local not in chosen else chosen
+
+
+def _with_writer(inputs: Inputs, writer: Writer, *, is_stuck: bool) -> Inputs:
+    if writer.basis is WriterBasis.READINESS:
+        has_weights = any(part.weight != FULL_WEIGHT for part in inputs.conditions.values())
+        return inputs if is_stuck or has_weights else replace(inputs, writer=writer)
+    if not writer.cluster:
+        return replace(inputs, writer=writer)
+    if is_stuck:
+        writer = writer._replace(cluster=inputs.local)
+    # Wherever the writer runs, using it is no failover.
+    return replace(inputs, writer=writer, expects_local=False)
+
+
+def _warnings(
+    local: str, claims: set[str], writer: Writer, seen: Sighting, *, is_stuck: bool
+) -> Iterator[Remark]:
+    if invalid := sorted(claims - {_ON, BY_SELECTOR} - seen.named):
+        message = f"Annotation {SINGLE_WRITER} has the invalid value {invalid[0][:80]!r} in some "
+        message += "cluster; set it to true, false or the name of a cluster. Using true."
+        yield Remark("InvalidSingleWriter", message)
+    cure = f"Set the annotation {SINGLE_WRITER} to the writer's cluster, or to false if every "
+    cure += "cluster may take writes."
+    # A mere guess is no fault.
+    reason = "WriterGuessed" if writer.basis is WriterBasis.READINESS else SEVERAL_WRITERS
+    if len(seen.named) > 1:
+        message = f"Annotation {SINGLE_WRITER} names several clusters: {listed(sorted(seen.named))}"
+        message += f". Clients use only {writer.cluster}. Give it the same value everywhere."
+        yield Remark(reason, message, topic="writers")
+    elif is_stuck and writer.cluster and local in writer.rivals and reason == SEVERAL_WRITERS:
+        message = f"The writer is in {writer.cluster}, but clients in {local} reach a local pod "
+        message += f"that is Ready too. Give them a Service that uses {BACKEND}."
+        yield Remark(reason, message if seen.named else f"{message} {cure}", topic="writers")
+    elif writer.rivals and not seen.named and (writer.cluster or len(writer.rivals) > 1):
+        rivals = listed(writer.rivals)
+        message = f"This Service has a single writer, because {writer.basis.why}, but "
+        if not writer.cluster:
+            message += f"{rivals} are Ready, and clients may write to each of them."
+        elif reason == SEVERAL_WRITERS:
+            message += f"is Ready in {rivals} too. Clients use only {writer.cluster}, and may not "
+            message += "fail over."
+        else:
+            message += f"is now Ready in {rivals} too. Clients stay in {writer.cluster} for now."
+        yield Remark(reason, f"{message} {cure}", topic="writers")
