@@ -173,7 +173,7 @@ class Source(Section):
 def _one_error(value: object, validate: ValidatorFunctionWrapHandler) -> object:
     """Report an invalid value once, instead of once for each type that it could have."""
     try:
-        return validate(value)
+        return validate("auto" if value is None else value)  # Helm users unset a key with null.
     except ValidationError:
         raise ValueError("must be auto, true or false") from None
 

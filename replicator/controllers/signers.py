@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
+from replicator.errors import ProtocolError
 from replicator.origins.remote_origin import RemoteOrigin
+from replicator.protocol.messages import Record
 from replicator.protocol.revocation import NOBODY, Refused
 from replicator.protocol.signatures import signing_key
 
@@ -45,7 +47,7 @@ class Signers:
                 continue  # The journal may be older than the checkpoint.
             certificate = remote.record.key_id.hex()
             if self.by_cluster.get(name, _UNKNOWN).certificate != certificate:
-                signer = Signer(signing_key(remote.record), certificate)
+                signer = Signer(_key_of(remote.record), certificate)
                 self.by_cluster = {**self.by_cluster, name: signer}
 
     def restore(self, signers: Mapping[str, Signer]) -> None:
@@ -63,3 +65,10 @@ class Signers:
             for name in clusters
             if refused.matching(name, *self.by_cluster.get(name, _UNKNOWN))
         )
+
+
+def _key_of(record: Record) -> str:
+    try:
+        return signing_key(record)
+    except ProtocolError:
+        return ""  # A record from the journal is not verified until its cluster is heard.

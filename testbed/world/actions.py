@@ -172,6 +172,15 @@ class Actions:
             await self._clock.sleep(float(seconds))
             cluster.set_state(pods, "ready")
 
+    async def promote(self, cluster: Cluster, service: str, seconds: str) -> None:
+        """Make a cluster's pod the primary. The old primary stays Ready for ``seconds``."""
+        async with self._locks["primary", service]:
+            cluster.set_state([pod for pod in cluster.pods if pod.service == service], "ready")
+            await self._clock.sleep(float(seconds))
+            for other in self._world.clusters.values():
+                if other is not cluster:
+                    other.set_state(other.ready_pods(service), "unready")
+
     async def port(self, cluster: Cluster, service: str, how: str) -> None:
         """Change the ``frontend`` port, or the target port ``rolling`` or ``at-once``."""
         workload = cluster.workloads[service]

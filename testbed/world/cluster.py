@@ -66,12 +66,13 @@ class Cluster:
         self.pod_at, self.node_at = {}, {}
         self._control_is_due = False
         self._install()
-        for service, placement in (schedule.services | schedule.members).items():
+        for service, placement in (schedule.services | schedule.members | schedule.writers).items():
             profile = PROFILES[service]
             self.workloads[service] = Workload(profile.port, profile.target_port)
             self.declare(service)
             for zone in placement.split("/")[self._number - 1]:
-                self.add_pod(service, zone).state = "ready"
+                is_standby = profile.single_writer and any(placement.split("/")[self._number :])
+                self.add_pod(service, zone).state = "unready" if is_standby else "ready"
         self._control()
         self.store.watchers.append(self._changed)
 
@@ -170,6 +171,9 @@ class Cluster:
             annotations["backend"] = name = f"{service}-pods"
             self.store.put({"kind": "Service", "metadata": metadata | {"name": name}, "spec": spec})
             del spec["selector"]
+        if profile.single_writer:
+            annotations["single-writer"] = "true"
+            metadata["annotations"] = {f"{_PREFIX}single-writer": "true"}
         if profile.kind != "import":
             metadata["annotations"] = {_PREFIX + k: v for k, v in annotations.items() if v}
         elif not self.store.get("ServiceExport", NAMESPACE, service):

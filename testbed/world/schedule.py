@@ -25,6 +25,8 @@ class Profile(NamedTuple):
     publishes_unready: bool = False
     headless: bool = False
     """The pods have hostnames, and a global Service opts in to those of other clusters."""
+    single_writer: bool = False
+    """The Service has the annotation, and only the primary's pod is Ready."""
 
     @property
     def answers_probes(self) -> bool:
@@ -44,6 +46,8 @@ PROFILES = {
     "broker": Profile("selector", publishes_unready=True),
     "etcd": Profile("import", publishes_unready=True, headless=True),
     "nats": Profile("selector", headless=True),
+    "pg": Profile("selector", single_writer=True),
+    "valkey": Profile("import", single_writer=True),
     **dict.fromkeys(CROWD, Profile("selector")),
 }
 
@@ -87,6 +91,8 @@ class Schedule:
     node_agents: bool = True
     one_port: tuple[str, ...] = ()
     """Workloads such as ``north/pay`` whose pods lack the second port that their Service has."""
+    writers: dict[str, str] = field(default_factory=dict)
+    """Like ``services``, for single writers. The last cluster with a pod has the first primary."""
 
     @classmethod
     def parse(cls, text: str) -> Self:

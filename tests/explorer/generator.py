@@ -13,6 +13,9 @@ steps interact. The seed's remainder selects a style:
 - The ``load_stories`` do the same with pods that can be full. Half of them stay alone later too.
 - The ``environment_stories`` vary west's API server, hosts and tenants.
 
+From the ninth round on, one seed in twelve instead has two single-writer services, whose primaries
+move during the faults.
+
 After the first round, the other styles may have a load, a standby or an impaired node. The first
 round has node agents and no requests, and later rounds draw both; see ``installations``.
 """
@@ -52,7 +55,13 @@ def style_of(seed):
     return STYLES[seed % len(STYLES)]
 
 
+def has_writers(seed):
+    return seed >= 8 * len(STYLES) and Random(f"writers/{seed}").random() < 1 / 12
+
+
 def draw(seed):
+    if has_writers(seed):
+        return _Generator(seed).writers()
     schedule = _Generator(seed).schedule()
     if seed < len(STYLES):
         return schedule
@@ -112,6 +121,30 @@ class _Generator:
             seed=self._seed,
             families=self._pick(("IPv4",), ("IPv4", "IPv6")),
             reuse_addresses=self._rng.random() < 0.5,
+        )
+
+    def writers(self):
+        rng, self._style = self._rng, "mixed"
+        self._services, self._favoured_service = ["pg", "valkey"], self._pick("pg", "valkey")
+        placements = {name: self._pick("/a/b", "a/b/c") for name in self._services}
+        lines = [
+            f"1 annotate east {name} affinity=none" for name in self._services[: rng.randint(0, 2)]
+        ]
+        at = _FIRST_STEP
+        for action in rng.choices(("drain", "weight", "leader", "leader", *_FAULTS), k=8):
+            lines.append(self._step(at, action, self._cluster(action), self._pick(4, 15, 30, 45)))
+            service = self._pick(*self._services)
+            cluster = self._pick(*CLUSTERS[placements[service].startswith("/") :])
+            at += self._pick(0.5, 3, 8, 15)
+            lines.append(f"{at} promote {cluster} {service} {self._pick(0, 0, 3, 10, 40)}")
+            at += self._pick(0.1, 1, 5)
+        return Schedule(
+            services={},
+            writers=placements,
+            steps=tuple(sorted(map(Step.parse, lines), key=lambda step: step.at)),
+            seed=self._seed,
+            fallback="auto",
+            node_agents=False,
         )
 
     def _environment(self):

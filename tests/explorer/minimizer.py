@@ -21,7 +21,11 @@ def minimize(schedule, fails):
     def attempt(**changes):
         nonlocal schedule
         candidate = replace(schedule, **changes)
-        if candidate != schedule and (candidate.services or candidate.members) and fails(candidate):
+        if (
+            candidate != schedule
+            and (candidate.services or candidate.members or candidate.writers)
+            and fails(candidate)
+        ):
             schedule = candidate
 
     def remove_steps(size):

@@ -19,6 +19,7 @@ from tests.explorer.oracle.clients import ClientOracle
 from tests.explorer.oracle.names import Names
 from tests.explorer.oracle.recomputed import Recomputed
 from tests.explorer.oracle.recovered import Recovered
+from tests.explorer.oracle.writers import Writers
 
 HISTORIES = {path.stem: path for path in sorted(Path(__file__).parent.glob("histories/*.yaml"))}
 _MEMORY_DISK = Path("/dev/shm")
@@ -68,6 +69,7 @@ class _Run:
         self._world, self._until, self._violations = world, until, {}
         self._oracles = [ClientOracle(world, name, self._report, excused) for name in world.nodes]
         self._names = [Names(world, name, self._report) for name in world.nodes]
+        self._names += [Writers(world, name, self._report) for name in world.nodes]
         self._recomputed = [Recomputed(world, name, self._report) for name in world.nodes]
         world.on_edit.append(self._stop_judging_clients)
         self._alarms = [Alarms(world, self._report)]

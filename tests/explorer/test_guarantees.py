@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from replicator.controllers.single_writers import SingleWriters
 from testbed.world.schedule import Schedule
-from tests.explorer.generator import STYLES, draw, style_of
+from tests.explorer.generator import STYLES, draw, has_writers, style_of
 from tests.explorer.installations import LARGE, is_uneven
 from tests.explorer.planted_bugs import PLANTED_BUGS
 from tests.explorer.runner import HISTORIES, play
@@ -19,6 +20,7 @@ UNEVEN = [seed for seed in range(2 * len(STYLES), 4 * len(STYLES)) if is_uneven(
 ROLLOUTS = [
     seed for seed in range(4 * len(STYLES), 8 * len(STYLES)) if LARGE in draw(seed).services
 ]
+WRITERS = [seed for seed in range(8 * len(STYLES), 12 * len(STYLES)) if has_writers(seed)]
 KNOWN = yaml.safe_load(Path(__file__).with_name("known_violations.yaml").read_text()) or {}
 
 
@@ -68,6 +70,17 @@ def test_a_random_schedule_with_uneven_clusters_violates_no_guarantee(seed):
 @pytest.mark.parametrize("seed", ROLLOUTS)
 def test_a_random_schedule_with_a_large_rollout_violates_no_guarantee(seed):
     _assert_only_known_violations(draw(seed), seed)
+
+
+@pytest.mark.parametrize("seed", slow_except_every(16, WRITERS))
+def test_a_random_schedule_with_single_writers_violates_no_guarantee(seed):
+    _assert_only_known_violations(draw(seed), seed)
+
+
+@pytest.mark.slow
+def test_a_second_ready_writer_is_noticed(monkeypatch):
+    monkeypatch.setattr(SingleWriters, "limit", lambda _self, _view, _output, inputs: (inputs, []))
+    assert any("writer/several" in play(draw(seed), until="writer") for seed in WRITERS)
 
 
 def test_each_known_violation_belongs_to_a_schedule_that_is_played():

@@ -6,6 +6,7 @@ from pathlib import Path
 import yaml
 
 from replicator.cli.main import main
+from replicator.config.settings import Target
 from testbed.world.edits import EDITS
 from tests.explorer.generator import STYLES, draw
 from tests.explorer.installations import DEFAULT, LARGE
@@ -18,7 +19,8 @@ def test_default_installation_is_what_init_and_the_chart_give(tmp_path):
     assert main(["init", str(tmp_path), "--clusterset=prod", *clusters]) == 0
     config = yaml.safe_load((tmp_path / "east/values.yaml").read_text())["config"]
     chart = yaml.safe_load((Path(__file__).parents[2] / "deploy/chart/values.yaml").read_text())
-    assert DEFAULT["fallback"] == config["target"]["fallback"]
+    assert "fallback" not in chart["config"]["target"] | config.get("target", {})
+    assert DEFAULT["fallback"] == Target().fallback
     assert DEFAULT["node_agents"] == chart["nodeAgent"]["enabled"]
     assert DEFAULT["standby"] == (chart["replicas"] > 1)
     assert "advertise" not in chart["config"]["source"] | config.get("source", {})

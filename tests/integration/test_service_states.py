@@ -508,9 +508,8 @@ async def test_pods_that_have_refused_every_probe_only_warn(world, pods, refusin
         ({HOME: 1}, lambda world: make_unready(world, HOME, "cart")),
         ({"c1": 2}, lambda world: make_unready(world, "c1", "cart")),
         ({"c1": 2}, lambda world: world.darken("c1")),
-        ({"c1": 2}, lambda world: decide(world, DRAIN, DRAINED)),
     ],
-    ids=["unready local pods", "unready remote pods", "dark", "drained"],
+    ids=["unready local pods", "unready remote pods", "dark"],
 )
 @on_clusters(3)
 async def test_failover_to_pods_that_refuse_pages_through_a_leader_change(world, pods, loss):
@@ -521,6 +520,16 @@ async def test_failover_to_pods_that_refuse_pages_through_a_leader_change(world,
     assert (world.goes_to("cart"), await states(world)) == ({"c2"}, {("unserved", "shop/cart"): 1})
     await change_leader(world)
     assert await states(world) == {("unserved", "shop/cart"): 1}
+
+
+@on_clusters(3)
+async def test_a_drained_cluster_keeps_the_clients_that_its_backup_would_refuse(world):
+    deploy_refusing(world, {"c1": 2, "c2": 2}, ["c2"], {"failover": "c1,c2"})
+    await world.begin(settle=40)
+    decide(world, DRAIN, DRAINED)
+    await world.clock.sleep(30)
+    assert world.goes_to("cart") == {"c1"}
+    assert await states(world) == {("last_resort", "shop/cart"): 1}
 
 
 @pytest.mark.parametrize("first", [HOME, "c1"])

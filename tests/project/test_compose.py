@@ -61,7 +61,12 @@ def test_each_compose_agent_mounts_only_its_own_key(volumes: dict[str, Path]) ->
 def test_the_compose_operator_mounts_the_generated_operator_key(volumes: dict[str, Path]) -> None:
     folder = SERVICES["operator"]["environment"]["REPLICATOR_OPERATOR"]
     assert mounts("operator") == {"operator": folder}
-    assert {path.name for path in volumes["operator"].iterdir()} == {"ca.crt", "tls.crt", "tls.key"}
+    assert {path.name for path in volumes["operator"].iterdir()} == {
+        ".gitignore",
+        "ca.crt",
+        "tls.crt",
+        "tls.key",
+    }
 
 
 def test_each_compose_agent_has_a_distinct_churn_seed() -> None:

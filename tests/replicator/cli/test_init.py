@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from replicator.agent.failover import ProbeSettings
 from replicator.api.address import TcpAddress
 from replicator.config import Config, Peer, load_config
 from replicator.protocol.identity import PeerIdentity
@@ -372,3 +373,31 @@ def test_an_unwritable_clusters_yaml_exits_2(capsys: Capture, folder: Path) -> N
     done = init(capsys, folder, "fjord=fjord:7443")
     assert done.status == 2
     assert "cannot write" in done.error
+
+
+@pytest.mark.parametrize("rules", [None, "*.log", "*.key\n!tls.key\n"])
+def test_git_stages_the_values_but_no_key(capsys, tmp_path, rules):
+    git = "git", "-C", tmp_path
+    subprocess.run([*git, "init", "--quiet"], check=True)
+    if rules is not None:
+        (tmp_path / "prod/ca").mkdir(parents=True)
+        (tmp_path / "prod/ca/.gitignore").write_text(rules)
+    assert init(capsys, tmp_path / "prod", "east=east.example:7443").status == 0
+    subprocess.run([*git, "add", "-A"], check=True)
+    staged = subprocess.check_output([*git, "ls-files"], text=True).split()
+    assert "prod/east/values.yaml" in staged
+    assert not [name for name in staged if b"PRIVATE KEY" in (tmp_path / name).read_bytes()]
+
+
+def test_a_machine_serves_metrics_only_on_loopback_and_has_the_default_stale_policy(capsys, folder):
+    init(capsys, folder, "east=192.0.2.1:7443", "west=[2001:db8::1]:7443")
+    for cluster in ("east", "west"):
+        config = config_of(folder, cluster)
+        assert (config.health.host, config.stale.policy) == ("127.0.0.1", "avoid")
+
+
+@pytest.mark.parametrize(("host", "probes"), [("192.0.2.1", True), ("127.0.0.1", False)])
+def test_a_machine_probes_unless_it_listens_only_on_loopback(capsys, folder, host, probes):
+    init(capsys, folder, f"east={host}:7443")
+    scope = ProbeSettings(config_of(folder, "east"), {}, None).scope()
+    assert (not scope.disabled) == probes

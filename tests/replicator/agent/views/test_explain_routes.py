@@ -12,6 +12,7 @@ from replicator.origins.decisions import Subject
 from replicator.probing.saved_state import UNANSWERED
 from replicator.routing.acquaintance import Acquaintance
 from replicator.routing.model import DataPath, Loss, Reachability
+from replicator.routing.staleness import Policy, Rule
 from tests.clusters.makers import CART
 from tests.support.routing_harness import WEB, RoutingHarness
 
@@ -146,6 +147,8 @@ def test_explain_says_when_a_cluster_comes_last_for_never_accepting_a_probe(poli
 @pytest.mark.parametrize("was_heard", [False, True])
 def test_explain_and_status_say_why_a_stale_cluster_is_a_last_resort_under_keep(was_heard):
     east = without_local_pods(affinity="none")
+    east.settings["stale"] = Rule(Policy.KEEP)
+    east.start()
     east.heard["west"] = east.clock.monotonic()
     east.router.set_paths({"west": UNANSWERED.path})
     staleness = east.planner.inventory.staleness
