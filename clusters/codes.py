@@ -50,6 +50,7 @@ Code = Literal[
     "cluster_excluded",  # Notice: a drain, an evacuation or a weight of 0 is in force, so the cluster is at most a last resort for failover.
     "cluster_weighted",  # Notice: a weight between 1 and 99 is in force.
     "restrictions_omitted",  # Notice: more than ten drains and weights are in force. `replicator history` lists all of them.
+    "several_writers",  # A Service with a [single writer](../concepts/routing.md#single-writers) has Ready pods in several clusters. Name the writer's cluster in `replicator.dev/single-writer`.
     "hostname_withheld",  # A pod has no DNS name, because [the name is held](../concepts/routing.md#members) for a pod that is gone or whose cluster is silent.
     "service_warning",  # Warning: a service has one of the [warning Events](annotations.md#warnings), cannot fail over, or was not traced.
     "stale",  # A cluster has been silent for `stale.after`, and `stale.policy` applies. In `crdt`: a delta is not newer than the replica.

@@ -237,7 +237,9 @@ def _similarity_to_failover(name: str) -> float:
 def client_annotations(annotations: Mapping[str, str], known: _Known) -> dict[str, str]:
     """Return the annotations that belong in the clients' cluster, under their correct keys."""
     policy = {
-        name: annotations[name] for name in (*_OF_CLIENTS, SINGLE_WRITER) if name in annotations
+        name: annotations[name]
+        for name in (*_OF_CLIENTS, PROBE, SINGLE_WRITER)
+        if name in annotations
     }
     failover = failover_of(annotations, known)
     return policy if failover is None else policy | {FAILOVER: failover}

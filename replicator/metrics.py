@@ -249,7 +249,7 @@ class Metrics(Registry):
         self.service_state = self._gauge(
             "service_state",
             "1 for each service whose clients fail or are at risk; the state is unserved, "
-            "last_resort, unverified, not_ready, unproven or no_backup. "
+            "last_resort, unverified, not_ready, several_writers, unproven or no_backup. "
             "Beyond the first 1,000 of a state, the name `others` has their number.",
             clusterset=(),
             local_cluster=(),

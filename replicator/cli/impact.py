@@ -286,7 +286,7 @@ def _print_group(rows: list[ImpactItem]) -> None:
         "  now:        ": ", ".join(first["before"]) or "no endpoints",
         "  afterwards: ": after or "no endpoints",
     }
-    if first["effect"] == "immovable":
+    if first["effect"] == "immovable" or "cause" in first:
         lines["  because:    "] = _cause(first)
     say("")
     for label, text in lines.items():

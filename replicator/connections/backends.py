@@ -61,7 +61,7 @@ def decide(view: ServiceView, output: Output, preview: Preview) -> Decided:
     connections.
     """
     result, inputs, _ = preview
-    offered = _offered(view, output, preview)
+    offered = offered_addresses(view, output, preview)
     usable = {backend for backend in usable_backends(inputs, result) if backend.address in offered}
     by_backend: Decided = {}
     for cluster, decided in verdicts(inputs, result, usable).items():
@@ -77,7 +77,7 @@ def decide(view: ServiceView, output: Output, preview: Preview) -> Decided:
     return by_backend
 
 
-def _offered(view: ServiceView, output: Output, preview: Preview) -> set[str]:
+def offered_addresses(view: ServiceView, output: Output, preview: Preview) -> set[str]:
     """Return the addresses that an output's clients see as ready."""
     if output not in view.outputs:
         parts = preview.route.clusters.values()

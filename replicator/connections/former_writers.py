@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from replicator.connections.backends import Decided
-from replicator.routing.closing import Backend, Closing, Stay
+from replicator.routing.closing import Backend, Closing
 from replicator.routing.model import Inputs
 
 
@@ -21,20 +21,23 @@ class FormerWriters:
     _former: dict[Backend, tuple[str, int]] = field(default_factory=dict)
     """Each with its cluster and the end of its closing, in Unix nanoseconds."""
 
-    def unlisted(self, decided: Decided, inputs: Inputs, wall_ns: int, order_ns: int) -> Decided:
+    def unlisted(
+        self, decided: Decided, offered: set[str], inputs: Inputs, wall_ns: int, order_ns: int
+    ) -> Decided:
         """Return the closings of former writers that ``decided`` no longer lists.
 
-        They begin once clients have a writer in another cluster, and last for ``order_ns``.
+        They begin once a writer in another cluster is ``offered`` to clients, and last for
+        ``order_ns``.
         """
         writer = inputs.only_cluster
-        if not writer or inputs.policy.keeps_connections:
+        if inputs.policy.keeps_connections:
             self._present = {}
             self._former = {}
             return {}
         in_use = {
             backend: cluster
-            for backend, (cluster, verdict) in decided.items()
-            if verdict is Stay.IN_USE and cluster == writer
+            for backend, (cluster, _) in decided.items()
+            if cluster == writer and backend.address in offered
         }
         if in_use:
             for backend, cluster in self._present.items():

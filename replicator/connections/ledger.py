@@ -10,7 +10,7 @@ from clusters.fairness import in_turns
 from clusters.model import Frontend, ServiceKey
 from clusters.slices.observed import recorded_addresses
 from replicator.connections import direct, reweighting
-from replicator.connections.backends import Decided, decide, outlets
+from replicator.connections.backends import Decided, decide, offered_addresses, outlets
 from replicator.connections.moves import Moves
 from replicator.connections.reweighting import Weight
 from replicator.controllers.probe_source import ProbeSource
@@ -148,7 +148,9 @@ class Ledger:
             displaced = reweighting.displaced(weights, previews[service].route)
             for address, port in _kept(decided, displaced, view.cluster):
                 kept.setdefault(port, set()).add(address)
-            decided |= moves.writers.unlisted(decided, previews[service].inputs, wall_ns, ORDER_NS)
+            if (inputs := previews[service].inputs).only_cluster:
+                offered = offered_addresses(view, output, previews[service])
+                decided |= moves.writers.unlisted(decided, offered, inputs, wall_ns, ORDER_NS)
             closings = {
                 b: decision for b, decision in decided.items() if isinstance(decision[1], Closing)
             }

@@ -34,6 +34,10 @@ from replicator.units import listed
 SEVERAL_WRITERS = "SeveralWriters"
 _ON = "true"
 _OFF = "false"
+_NAME_THE_WRITER = (
+    f"Set the annotation {SINGLE_WRITER} to the writer's cluster, or to false if every cluster may "
+    "take writes."
+)
 
 
 class Clients(NamedTuple):
@@ -103,13 +107,16 @@ class SingleWriters:
         # Clients cannot leave a local pod that Kubernetes lists, and a second cluster is no help.
         is_stuck = output is Output.GLOBAL and bool(service and service.selects)
         is_stuck = is_stuck and inputs.local in seen.ready
-        writer = Writer(
-            succession.writer,
-            basis,
-            heir=min(succession.heirs(seen) & seen.working, default=""),
-            rivals=tuple(sorted(succession.rivals(seen, now))),
-        )
-        warnings = list(_warnings(inputs.local, claims, writer, seen, is_stuck=is_stuck))
+        heir = min(succession.heirs(seen) & seen.working, default="")
+        writer = Writer(succession.writer, basis, heir)
+        rivals = succession.rivals(seen, now)
+        conflict = _conflict(writer, rivals, seen.named, stuck=inputs.local if is_stuck else "")
+        warnings = list(_invalid_values(claims, seen))
+        if conflict and basis is WriterBasis.READINESS:  # A mere guess is no fault.
+            warnings.append(Remark("WriterGuessed", conflict, topic="writers"))
+        elif conflict:
+            warnings.append(Remark(SEVERAL_WRITERS, conflict, topic="writers"))
+            writer = writer._replace(conflict=conflict)
         return _with_writer(inputs, writer, is_stuck=is_stuck), warnings
 
     def _store(self, clients: Clients, succession: Succession | None) -> None:
@@ -215,33 +222,33 @@ def _with_writer(inputs: Inputs, writer: Writer, *, is_stuck: bool) -> Inputs:
     return replace(inputs, writer=writer, expects_local=False)
 
 
-def _warnings(
-    local: str, claims: set[str], writer: Writer, seen: Sighting, *, is_stuck: bool
-) -> Iterator[Remark]:
+def _invalid_values(claims: set[str], seen: Sighting) -> Iterator[Remark]:
     if invalid := sorted(claims - {_ON, BY_SELECTOR} - seen.named):
         message = f"Annotation {SINGLE_WRITER} has the invalid value {invalid[0][:80]!r} in some "
         message += "cluster; set it to true, false or the name of a cluster. Using true."
         yield Remark("InvalidSingleWriter", message)
-    cure = f"Set the annotation {SINGLE_WRITER} to the writer's cluster, or to false if every "
-    cure += "cluster may take writes."
-    # A mere guess is no fault.
-    reason = "WriterGuessed" if writer.basis is WriterBasis.READINESS else SEVERAL_WRITERS
-    if len(seen.named) > 1:
-        message = f"Annotation {SINGLE_WRITER} names several clusters: {listed(sorted(seen.named))}"
-        message += f". Clients use only {writer.cluster}. Give it the same value everywhere."
-        yield Remark(reason, message, topic="writers")
-    elif is_stuck and writer.cluster and local in writer.rivals and reason == SEVERAL_WRITERS:
-        message = f"The writer is in {writer.cluster}, but clients in {local} reach a local pod "
+
+
+def _conflict(writer: Writer, rivals: frozenset[str], named: frozenset[str], stuck: str) -> str:
+    """Describe a lasting second writer; empty if there is none.
+
+    ``stuck`` names the local cluster if its clients cannot leave a Ready local pod.
+    """
+    if len(named) > 1:
+        message = f"Annotation {SINGLE_WRITER} names several clusters: {listed(sorted(named))}. "
+        return f"{message}Clients use only {writer.cluster}. Give it the same value everywhere."
+    is_guess = writer.basis is WriterBasis.READINESS
+    if writer.cluster and stuck in rivals and not is_guess:
+        message = f"The writer is in {writer.cluster}, but clients in {stuck} reach a local pod "
         message += f"that is Ready too. Give them a Service that uses {BACKEND}."
-        yield Remark(reason, message if seen.named else f"{message} {cure}", topic="writers")
-    elif writer.rivals and not seen.named and (writer.cluster or len(writer.rivals) > 1):
-        rivals = listed(writer.rivals)
-        message = f"This Service has a single writer, because {writer.basis.why}, but "
-        if not writer.cluster:
-            message += f"{rivals} are Ready, and clients may write to each of them."
-        elif reason == SEVERAL_WRITERS:
-            message += f"is Ready in {rivals} too. Clients use only {writer.cluster}, and may not "
-            message += "fail over."
-        else:
-            message += f"is now Ready in {rivals} too. Clients stay in {writer.cluster} for now."
-        yield Remark(reason, f"{message} {cure}", topic="writers")
+        return message if named else f"{message} {_NAME_THE_WRITER}"
+    ready = sorted(rivals | {writer.cluster} - {""})
+    if named or len(ready) <= 1 or (is_guess and stuck):
+        return ""
+    effect = f"Clients use only {writer.cluster}, and will not fail over to a lasting second one."
+    if not writer.cluster:
+        effect = "Clients may write to each of them."
+    elif is_guess:
+        effect = f"Clients stay in {writer.cluster} for up to five minutes."
+    message = f"This Service has a single writer, because {writer.basis.why}, but it has Ready "
+    return f"{message}pods in {listed(ready)}. {effect} {_NAME_THE_WRITER}"

@@ -48,6 +48,12 @@ LATE_SECONDS = 5.0
 """A longer silence is a fault."""
 _OVERLAP_WARNINGS = frozenset({"OverlappingAddresses", "RemoteAddressesInPodCIDR"})
 """Event reasons that mean that remote endpoints exist but cannot be used."""
+_FAULTY_WARNINGS: dict[str, Code] = {
+    "PodsOutOfUse": "pods_out_of_use",
+    "HostnameWithheld": "hostname_withheld",
+    "SeveralWriters": "several_writers",
+}
+"""The Event reasons that are faults, each with its code."""
 _DIRECTORIES = frozenset({"source", "target"})
 """Resource names in directory mode, which need no prefix."""
 _STALE_EFFECTS = {
@@ -327,12 +333,9 @@ def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
             yield Symptom("addresses_overlap", message, facts=facts._replace(harm=Harm.AT_RISK))
         elif warning["reason"] == "SomeClientsHaveNoEndpoints":
             yield Symptom("clients_without_endpoints", message, facts=facts)
-        elif warning["reason"] == "PodsOutOfUse":
-            yield Finding("pods_out_of_use", message, services=facts.services.names)
-        elif warning["reason"] == "HostnameWithheld":
-            yield Finding("hostname_withheld", message, services=facts.services.names)
         else:
-            yield Finding("service_warning", message, services=facts.services.names)
+            code = _FAULTY_WARNINGS.get(warning["reason"], "service_warning")
+            yield Finding(code, message, services=facts.services.names)
 
 
 def _keyed(finding: Finding) -> Finding:

@@ -27,6 +27,7 @@ class Step(StrEnum):
     FAMILY = "family"
     PORTS = "ports"
     FAILOVER_LIST = "failover_list"
+    NOT_WRITER = "not_writer"
     DRAINED = "drained"
     NOT_WRITTEN = "not_written"
     NO_BACKEND = "no_backend"

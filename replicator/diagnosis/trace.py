@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from clusters.model import Endpoints
-from clusters.policy import BACKEND, FAILOVER, PROBE
+from clusters.policy import BACKEND, FAILOVER, PROBE, SINGLE_WRITER
 from replicator.diagnosis.family_advice import ClientService, removal_step
 from replicator.diagnosis.steps import Step, Trace, joined
 from replicator.diagnosis.undrain_advice import RESTORE_FIRST
@@ -43,6 +43,8 @@ class Offer:
     unreachable: bool
     refusing: Mapping[Use, int]
     """The port numbers that refuse probes and have never accepted one."""
+    other_writer: str = ""
+    """The cluster of the service's single writer, if that is not this one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +112,11 @@ def _obstacles(facts: ServiceFacts, offer: Offer, missing: set[Use]) -> Iterator
     there = offer.cluster
     if not offer.listed:
         yield _not_listed(facts, [there])
+    if offer.other_writer:
+        message = f"its single writer in {offer.other_writer} has no ready pod, and {there} may "
+        message += "have a replica or a former primary"
+        cure = f"if {there} has been promoted, set the annotation {SINGLE_WRITER} to {there}"
+        yield Trace(Step.NOT_WRITER, (there,), message, cure)
     if not served_uses(missing, [offer.usable]):
         yield from _unusable(facts, offer, missing)
     if offer.undrain:

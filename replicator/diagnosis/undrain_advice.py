@@ -10,6 +10,7 @@ from replicator.diagnosis.finding import Finding, Symptom
 from replicator.diagnosis.steps import Step
 
 RESTORE_FIRST = "{} may be down; restore it, or repeat the drain without --last"
+SWITCH_OVER = "it has the single writer, so switch the database over to another cluster first"
 LEAVE_LAST_RESORT = "start or promote a pod elsewhere, as its clients would fail with drain --last"
 
 

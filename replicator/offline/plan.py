@@ -34,6 +34,7 @@ from clusters.reading.single_writer import WRITER_PROPERTY
 from clusters.settings import ExportMode, NamespaceFilter
 from clusters.slices.observed import is_proxied, observe
 from replicator.config import Config
+from replicator.config.settings import Target
 from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import Inventory, InventorySettings
 from replicator.controllers.service_planner import ServicePlanner
@@ -207,7 +208,11 @@ def plan_objects(
     Raises :class:`InputError` with the location of an invalid object.
     """
     settings = InventorySettings(
-        cluster, mcs, guard=Guard(fresh_for=0), allowed=AllowLists(cluster)
+        cluster,
+        mcs,
+        guard=Guard(fresh_for=0),
+        allowed=AllowLists(cluster),
+        fallback=bool(Target().fallback),
     )
     clock = _SkippingClock()
     if config is not None:

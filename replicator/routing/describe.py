@@ -18,6 +18,7 @@ from replicator.routing.model import (
     RouteOutcome,
     State,
     Summary,
+    Writer,
 )
 from replicator.routing.reasons import WORDING
 from replicator.routing.selection import tiers_of
@@ -131,6 +132,12 @@ def why_kept(cluster: str, kept: KeptLossy, min_ready: int) -> str:
     elif kept.others < min_ready:
         why += f", and min-ready is {min_ready}"
     return f"{cluster} loses packets but stays in use: {why}"
+
+
+def single_writer(writer: Writer) -> str:
+    """Say where a service's single writer is, and why the service counts as having one."""
+    where = f"is in {writer.cluster}" if writer.cluster else "is not known"
+    return f"Its writer {where}. It counts as having a single one, because {writer.basis.why}."
 
 
 def describe(summary: Summary, since: Mapping[str, str] | None = None) -> str:

@@ -377,6 +377,21 @@ tests:
               services: others
               command: replicator explain NAMESPACE/SERVICE
 
+  - name: two Ready writers warn, and name the annotation
+    interval: 1m
+    input_series:
+      - series: replicator_service_state{state="several_writers",name="shop/pg"}
+        values: 1x10
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ReplicatorServicesAtRisk
+        exp_alerts:
+          - exp_labels: {severity: warning, state: several_writers, name: shop/pg}
+            exp_annotations:
+              summary: shop/pg has a single writer, but Ready pods in several clusters; name the writer's cluster in the annotation replicator.dev/single-writer.
+              services: shop/pg
+              command: replicator explain NAMESPACE/SERVICE
+
   - name: a warning needs more than seven minutes, and outlasts a gap between two leaders
     interval: 1m
     input_series:

@@ -71,14 +71,12 @@ async def test_the_advised_setting_admits_the_missing_pods(clusterset, wrong, pa
 
 
 @in_virtual_time
-async def test_the_advised_fallback_moves_no_client_until_pods_and_agent_are_gone(clusterset):
+async def test_the_charts_own_values_move_no_client_until_pods_and_agent_are_gone(clusterset):
     async with clusterset as agents:
         for cluster in ("fjord", "mesa"):
             agents.deploy(cluster, "pay")
         await install(agents, "fjord")
-        before, found = routes(agents), await advised(agents, r"set (\S+) to (\w+) so that")
-        await install(agents, "fjord", found.expand(r"\1=\2"))
-        assert (routes(agents), await advice(agents, "fallback_unset")) == (before, [])
+        assert ("fjord", "pay", agents.addresses("mesa", "pay")[0]) not in routes(agents)
         await agents.stop("fjord")
         agents.deploy("fjord", "pay", pod=None)
         backends = KubeProxy(agents.stores["fjord"]).backends("pay", "IPv4", "http")

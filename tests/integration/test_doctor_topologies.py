@@ -11,9 +11,7 @@ from tests.integration.diagnoses import blamed, causes_at
 
 @pytest.mark.parametrize("lost", ["hub", "west"])
 @in_virtual_time
-async def test_a_cluster_behind_a_hub_is_unchecked_until_it_is_lost(
-    folder, capsys, lost
-):
+async def test_a_cluster_behind_a_hub_is_unchecked_until_it_is_lost(folder, capsys, lost):
     async with AgentHarness(folder, ("hub", "east", "west"), capsys, probes=True) as agents:
         agents.unlisted = {"east", "west"}  # They dial only the hub, which dials nobody.
         await agents.settle()

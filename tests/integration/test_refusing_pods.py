@@ -37,7 +37,9 @@ async def test_doctor_names_the_refusing_cluster(tmp_path, capsys):
         await agents.settle(30)
         result = await agents.command("doctor")
         assert result.status == 1
-        assert "SHOW" in result.out
+        for text in (result.out, (await agents.command("explain", "shop/cart")).out):
+            assert "Check the Service's targetPort in west" in " ".join(text.split())
+            assert "cannot fail over alone" not in text
 
 
 @in_virtual_time

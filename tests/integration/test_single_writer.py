@@ -275,3 +275,34 @@ async def test_the_writer_is_remembered_without_an_api_server(tmp_path, capsys, 
         await agents.settle()
         assert await discovered() == WEST
         assert ready_in_files(agents) == (NOBODY if target else WEST)
+
+
+@in_virtual_time
+async def test_reports_name_the_writer_and_a_lasting_second_one(tmp_path, capsys):
+    async def run(*words):
+        result = await db.agents.command(*words)
+        return result.status, " ".join((result.out + result.err).split())
+
+    async with database(tmp_path, capsys, "selector") as (db, _):
+        assert (await run("doctor"))[0] == 0
+        explained = (await run("explain", "shop/cart"))[1]
+        assert "Its writer is in east" in explained
+        assert "because it selects a primary" in explained
+        db.set("west", "ready")
+        await db.agents.clock.sleep(10)
+        assert (await run("doctor"))[0] == 0
+        await db.agents.clock.sleep(10)
+        status, text = await run("doctor")
+        assert (status, f"Set the annotation {WRITER}" in text) == (1, True)
+        assert "shop/cart" in text
+        assert b'state="several_writers"' in await db.agents["fjord"].views.scrape()
+        db.set("east", "ready", **{WRITER: "east"})
+        await db.agents.clock.sleep(2)
+        assert (await run("doctor"))[0] == 0
+        for command in (("impact", "east"), ("drain", "east", "--dry-run")):
+            status, text = await run(*command)
+            assert (status, "switch the database over" in text) == (1, True), text
+        db.set("east", "unready", **{WRITER: "east"})
+        await db.agents.clock.sleep(10)
+        status, text = await run("doctor")
+        assert (status, f"set the annotation {WRITER} to west" in text) == (1, True), text

@@ -137,7 +137,7 @@ groups:
           command: replicator doctor
       # The window bridges a change of leader, and the moments in which a crashing pod is ready.
       - alert: ReplicatorServicesAtRisk
-        expr: max without (instance, pod) (max_over_time(replicator_service_state{state=~"no_backup|not_ready|unproven"}[2m]))
+        expr: max without (instance, pod) (max_over_time(replicator_service_state{state=~"no_backup|not_ready|several_writers|unproven"}[2m]))
         for: 10m
         keep_firing_for: 1m
         labels: {severity: warning}
@@ -145,6 +145,7 @@ groups:
           summary: >-
             {{ if eq $labels.name "others" }}{{ $value }} more service(s) have{{ else }}{{ $labels.name }} has{{ end }}
             {{ if eq $labels.state "no_backup" }}pods in other clusters, but cannot fail over to them
+            {{- else if eq $labels.state "several_writers" }}a single writer, but Ready pods in several clusters; name the writer's cluster in the annotation replicator.dev/single-writer
             {{- else if eq $labels.state "not_ready" }}pods, but none that is ready and answers, at least on one port or in one IP family
             {{- else }}only endpoints in use that have never accepted a probe{{ end }}.
           services: "{{ $labels.name }}"

@@ -28,6 +28,7 @@ from replicator.api.schema.impact import (
 )
 from replicator.companions.health_services import NO_TAKER
 from replicator.controllers.service_view import ServiceView
+from replicator.diagnosis.undrain_advice import SWITCH_OVER
 from replicator.errors import UnreachableError
 from replicator.origins import decisions
 from replicator.origins.decisions import FULL_WEIGHT, Traffic, subject_of
@@ -66,6 +67,12 @@ def _is_meant_to_move(what: WhatIf, view: ServiceView, output: Output) -> bool:
 
 def _drained(traffic: Traffic, what: WhatIf) -> Traffic:
     return traffic._replace(drained=True, last=what.last, evacuated=what.scenario == EVACUATE)
+
+
+def _advise_switchover(row: ImpactRow, inputs: Inputs, cluster: str) -> None:
+    is_writer = inputs.writer is not None and inputs.writer.cluster == cluster
+    if is_writer and row["effect"] in {Effect.LOST, Effect.STRANDED}:
+        row["cause"] = SWITCH_OVER
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,6 +252,7 @@ class DrainViews:
             row["members_lose_names"] = not part.endpoints.ready
         if members_stay and what.scenario == OUTAGE:
             self._count_survivors(row, before, after)
+        _advise_switchover(row, inputs, cluster)
         doubts.add_to(row, inputs, after)
         if effect in _MOVING:
             doubts.add_unfit_backups(row, cluster, before, after)

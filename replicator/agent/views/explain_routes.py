@@ -6,17 +6,19 @@ from collections.abc import Iterator
 
 from clusters.model import Endpoint, ServiceKey
 from clusters.policy import AFFINITY, ROUTING_ANNOTATIONS
+from replicator.agent.views.route_warnings import refusal
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
 from replicator.controllers.unused_pods import OUT_OF_USE
 from replicator.diagnosis.family_findings import of_family
 from replicator.diagnosis.probe_findings import of_packet_loss, of_services
-from replicator.diagnosis.undrain_advice import LEAVE_LAST_RESORT
-from replicator.formats.routing import FamilyState
+from replicator.diagnosis.undrain_advice import LEAVE_LAST_RESORT, SWITCH_OVER
+from replicator.formats.routing import FamilyState, RouteSummary
 from replicator.origins.decisions import DRAIN, FULL_WEIGHT, WEIGHT
 from replicator.replication.session import LAGGING_RELAYED_SECONDS
 from replicator.routing.demands import ready_by_family
 from replicator.routing.describe import (
+    single_writer,
     unreachable_nodes,
     unreachable_zones,
     why_added,
@@ -81,7 +83,7 @@ class ServiceRoutes:
         shadowed = () if writes else self.view.outputs
         return [
             {
-                **self._report.summary(self.key, route.summary),
+                **self._summary(route),
                 "output": output.value,
                 "title": _TITLES[output] + (" (shadow, not applied)" if output in shadowed else ""),
                 "policy": self._policy(output),
@@ -90,6 +92,13 @@ class ServiceRoutes:
             for output, route in self.routes.items()
             if route.clusters or output in {Output.GLOBAL, Output.IMPORT}
         ]
+
+    def _summary(self, route: Route) -> RouteSummary:
+        summary = self._report.summary(self.key, route.summary)
+        if (writer := route.summary.writer) is not None:
+            summary["message"] += f" {single_writer(writer)}"
+            summary["dated_message"] += f" {single_writer(writer)}"
+        return summary
 
     def warnings(self) -> Iterator[str]:
         """Report silent clusters, failed probes and the service's Warning Events."""
@@ -102,6 +111,8 @@ class ServiceRoutes:
                 yield f"{of_packet_loss(name, loss)}."
             for row in self._report.failing_services(name, self.key):
                 yield f"{of_services(name, row)}."
+            if self.key in self._report.path(name).refusing:
+                yield refusal(name).message
         yield from dict.fromkeys(self._family_warnings())
         yield from dict.fromkeys(warning.message for warning in self._warnings)
         if setting := self._hinted_by(Output.GLOBAL):
@@ -200,7 +211,8 @@ class ServiceRoutes:
         for route, part in self._written(cluster):
             if part.state is State.ACTIVE and route.summary.causes.get(cluster) is part.reason:
                 reason = self._reason(cluster, part.reason)
-                hint = f"; {LEAVE_LAST_RESORT}" if part.reason in DECISION_KINDS else ""
+                advice = SWITCH_OVER if route.summary.writer else LEAVE_LAST_RESORT
+                hint = f"; {advice}" if part.reason in DECISION_KINDS else ""
                 return f"still ready although {reason}: no other ready endpoint is left{hint}"
         return None
 

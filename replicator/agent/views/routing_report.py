@@ -18,6 +18,7 @@ from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, w
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders
 from replicator.agent.views.member_routes import drained_members, members_by_cluster
 from replicator.agent.views.probed_ports import doubts_of
+from replicator.agent.views.route_warnings import route_warnings
 from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.service_planner import ServicePlanner
@@ -506,7 +507,7 @@ class RoutingReport:
             for scope, verdict in path.verdicts.items():
                 if (key := scope.service) is None or only not in {None, key}:
                     continue
-                if key in unchecked and not verdict.unreachable:
+                if (key in unchecked or key in path.refusing) and not verdict.unreachable:
                     continue
                 explained = scope.address and VerdictScope(service=key) in path.verdicts
                 # A verdict waits for a while for a deleted service, in case it is created again.
@@ -544,9 +545,10 @@ class RoutingReport:
     def _warnings(self) -> Iterator[ServiceWarning]:
         """List a few messages per reason, so that one common warning cannot hide another."""
         reasons = defaultdict[str, dict[str, set[ServiceKey]]](dict)
-        for key, warnings in self.planner.warnings.items():
-            for warning in warnings:
-                reasons[warning.reason].setdefault(warning.message, set()).add(key)
+        planned = self.planner.warnings
+        pairs = ((key, warning) for key in planned for warning in planned[key])
+        for key, warning in (*pairs, *route_warnings(self.planner.router)):
+            reasons[warning.reason].setdefault(warning.message, set()).add(key)
         for reason, messages in sorted(reasons.items()):
             rows = in_turns(sorted(messages.items()), lambda row: _namespaces(row[1]))
             for text, keys in rows[:MAX_NAMES]:

@@ -288,6 +288,7 @@ class FactReader:
         undrain = self._undrain(name, key)
         path = self.planner.router.paths.get(name, DataPath())
         is_dark = bool(undrain) and path.state is Reachability.UNREACHABLE
+        writer = preview.inputs.only_cluster
         return Offer(
             cluster=name,
             published=published,
@@ -302,6 +303,7 @@ class FactReader:
             undrain=undrain,
             unreachable=is_dark or (part is not None and part.reason in UNREACHABLE_REASONS),
             refusing=self._refused_uses(name, key, routed),
+            other_writer="" if writer == name else writer,
         )
 
     def _undrain(self, cluster: str, key: ServiceKey) -> str:

@@ -29,6 +29,7 @@ from replicator.routing.uses import Use
 MAX_NAMED = 1000
 """For each state. The rest share one alert, in which a further service notifies nobody."""
 _ROUTES_PER_STEP = 200
+_HAVING_PODS = frozenset({Reason.NO_READY_ENDPOINTS, Reason.NOT_WRITER})
 _IN_NO_POD = frozenset({Step.PORTS, Step.FAMILY})
 """No listed pod has the port or the IP family."""
 _DECLARED_IN_VAIN = _IN_NO_POD | {Step.NO_PODS, Step.NOT_READY}
@@ -42,6 +43,8 @@ class ServiceState(StrEnum):
     """One cluster serves it, and its pods in the other permitted clusters could not take over."""
     UNPROVEN = "unproven"
     """It has never accepted a probe in the clusters that it uses."""
+    SEVERAL_WRITERS = "several_writers"
+    """It has a single writer, but Ready pods in several clusters."""
     NOT_READY = "not_ready"
     """It has pods, but no ready or answering one, at least for a port or an IP family."""
     UNVERIFIED = "unverified"
@@ -88,6 +91,8 @@ class ServiceStates:
         for number, key in enumerate(list(self._router.summaries), 1):
             for summary in self._routes(key):
                 self._note(key, self._of_route(key, summary))
+                if summary.writer is not None and summary.writer.conflict:
+                    self._note(key, ServiceState.SEVERAL_WRITERS)
             if number % _ROUTES_PER_STEP == 0:
                 yield
         yield from self._forget_filled_gaps()
@@ -152,7 +157,7 @@ class ServiceStates:
         if route.outcome is RouteOutcome.NO_ENDPOINTS:
             if has_fault(route) or self._drains_ready_pods(key, route):
                 return ServiceState.UNSERVED
-            has_pods = Reason.NO_READY_ENDPOINTS in route.causes.values()
+            has_pods = not _HAVING_PODS.isdisjoint(route.causes.values())
             return ServiceState.NOT_READY if has_pods else None
         if route.outcome is RouteOutcome.LAST_RESORT and has_fault(route):
             return ServiceState.LAST_RESORT

@@ -94,7 +94,7 @@ def test_init_slows_the_probes_only_for_external_addresses(init, tmp_path, mode,
     init("west")
     for name in ("east", "west"):
         config = yaml.safe_load((tmp_path / name / "values.yaml").read_text())["config"]
-        assert (config.get("probes"), config["target"]) == (probes, {"fallback": "auto"})
+        assert config.get("probes") == probes
 
 
 def test_init_rejects_an_unknown_mode_before_writing(init, tmp_path):

@@ -24,10 +24,12 @@ def _clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def file(capsys: Capture, tmp_path: Path) -> Path:
-    """The configuration of a cluster as ``init`` writes it."""
+    """The configuration of a cluster as ``init`` writes it, with a duration to edit."""
     members = ["--cluster=fjord=fjord:7443", "--cluster=mesa=mesa:7443"]
     assert run(capsys, "init", tmp_path / "m", "--clusterset=prod", *members).status == 0
-    return tmp_path / "m" / "fjord" / "agent.yaml"
+    path = tmp_path / "m" / "fjord" / "agent.yaml"
+    path.write_text(path.read_text() + "stale: {policy: keep, after: 60s}\n")
+    return path
 
 
 def edit(file: Path, old: str, new: str) -> None:

@@ -20,7 +20,7 @@ from replicator.transport.certificate_check import check
 from tests.replicator.cli.command import CommandResult, run
 from tests.support.certificates import handshake
 
-FILES = {"agent.yaml", "ca.crt", "tls.crt", "tls.key", "values.yaml"}
+FILES = {".gitignore", "agent.yaml", "ca.crt", "tls.crt", "tls.key", "values.yaml"}
 Capture = pytest.CaptureFixture[str]
 
 
@@ -65,6 +65,7 @@ def test_init_creates_ca_operator_and_cluster_directories_with_private_keys(
     assert (done.status, done.err) == (0, "")
     assert {path.name for path in folder.iterdir()} == {"ca", "fjord", "mesa", "operator"}
     assert {path.name for path in (folder / "operator").iterdir()} == {
+        ".gitignore",
         "tls.crt",
         "tls.key",
         "ca.crt",
@@ -115,7 +116,7 @@ def test_generated_configurations_list_their_peers_and_need_no_editing(
     assert fjord.listen == TcpAddress("0.0.0.0", 7443)
     assert config_of(folder, "dune").listen == TcpAddress("::", 7443)
     assert str(fjord.operator) == "127.0.0.1:7480"
-    assert fjord.health == TcpAddress("0.0.0.0", 7481)
+    assert fjord.health == TcpAddress("127.0.0.1", 7481)
     inner = folder / "fjord"
     assert fjord.source.kind == fjord.target.mode == "directory"
     assert (fjord.source.path, fjord.target.path) == (inner / "source", inner / "target")

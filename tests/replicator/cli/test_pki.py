@@ -58,7 +58,12 @@ def test_an_issued_operator_certificate_passes_check(
     folder = tmp_path / "kim"
     done = run(capsys, "pki", "issue", folder, "--ca", ca, "--operator", "kim")
     assert (done.status, done.err) == (0, "")
-    assert {path.name for path in folder.iterdir()} == {"ca.crt", "tls.crt", "tls.key"}
+    assert {path.name for path in folder.iterdir()} == {
+        ".gitignore",
+        "ca.crt",
+        "tls.crt",
+        "tls.key",
+    }
     checked = run(capsys, "pki", "check", folder / "tls.crt", "--ca", ca / "ca.crt")
     assert (checked.status, checked.err) == (0, "")
     assert "spiffe://prod/operator/kim" in checked.out

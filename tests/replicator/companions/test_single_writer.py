@@ -46,13 +46,13 @@ async def deploy(harness, selector, advertise="pods"):
     return harness.sites.values()
 
 
-async def test_a_selector_that_matches_the_standby_sends_clients_there_after_a_switchover():
+async def test_a_selector_that_matches_the_standby_sends_no_remote_client_there_in_a_switchover():
     async with running_clusters("east", "west") as harness:
-        east, west = await deploy(harness, {"role": "primary"})
+        east, _ = await deploy(harness, {"role": "primary"})
         for role in ("replica", "primary"):
             set_role(east, role)
             await harness.run(2)
-            assert serving_addresses(*east.api.owned(CART)) == {west.first_pod}
+            assert serving_addresses(*east.api.owned(CART)) == set()
 
 
 @pytest.mark.parametrize("advertise", ["pods", "nodes"])

@@ -16,7 +16,7 @@ async def fjord_with_pods(*, is_annotated):
         mesa = harness.sites["mesa"].start()
         fjord = harness.sites["fjord"].start(advertise="nodes")
         if is_annotated:
-            fjord.api.nodes["n1"] = node("n1", "172.18.1.1", override=VPN)
+            fjord.api.put_node(node("n1", "172.18.1.1", override=VPN))
         fjord.api.running |= {"10.1.0.2": ("n2", "ready"), "10.1.0.3": ("n3", "ready")}
         fjord.api.service()
 
@@ -34,12 +34,12 @@ async def test_a_published_node_stays_and_a_new_one_waits_for_its_annotation(lea
         fjord.api.put_node(node("n1", "172.18.1.1", override=VPN))
         assert await published() == {VPN, OWN}
         if leader == "next":
-            fjord.stop()
-        fjord.api.put_node(node("n3", NEW))
-        if leader == "next":
+            fjord.api.nodes["n3"] = node("n3", NEW)
             fjord.start(advertise="nodes")
+        else:
+            fjord.api.put_node(node("n3", NEW))
         assert await published() == {VPN, OWN}
-        assert "lacks the annotation" in fjord.notes()
+        assert "lacks the annotation" in fjord.problems()["node_without_address"]
         fjord.api.put_node(node("n3", NEW, override="100.64.0.3"))
         assert await published() == {VPN, OWN, "100.64.0.3"}
 
@@ -52,8 +52,7 @@ async def test_a_first_installation_publishes_only_the_annotated_nodes():
 async def test_an_upgrade_keeps_the_nodes_that_the_former_release_published():
     async with fjord_with_pods(is_annotated=False) as (fjord, published):
         await published()
-        fjord.stop()
-        fjord.api.put_node(node("n1", "172.18.1.1", override=VPN))
+        fjord.api.nodes["n1"] = node("n1", "172.18.1.1", override=VPN)
         fjord.start(advertise="nodes")
         assert await published() == {VPN, OWN}
 

@@ -10,7 +10,7 @@ from clusters.addresses import ANYWHERE
 from clusters.model import ChangeOp, Endpoints, SliceChange
 from clusters.names import LABEL_SOURCE_CLUSTER
 from replicator.controllers.own_slices import OwnSlice
-from replicator.routing.model import ClusterRoute, State
+from replicator.routing.model import ClusterRoute, State, Summary
 from tests.clusters.makers import CART
 
 
@@ -48,6 +48,8 @@ def part(state, reason, **fields):
 def plan(writes, clusters):
     """Return the changes, the route and the existing slices. The local cluster is east."""
     active = [name for name, one in clusters.items() if one.state is State.ACTIVE]
-    route = SimpleNamespace(key=CART, local="east", clusters=clusters, active=active)
+    route = SimpleNamespace(
+        key=CART, local="east", clusters=clusters, active=active, summary=Summary()
+    )
     existing = (_slice(one, one.before) for one in writes if one.before is not None)
     return list(map(_change, writes)), route, [OwnSlice(one, ANYWHERE) for one in existing]

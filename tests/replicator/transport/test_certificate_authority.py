@@ -557,7 +557,8 @@ def test_saved_keys_are_readable_only_by_their_owner(tmp_path: Path) -> None:
     }
     assert modes["ca/ca.key"] == modes["fjord/tls.key"] == 0o600
     assert set(modes) == {
-        *("ca/ca.crt", "ca/ca.key", "fjord/ca.crt", "fjord/tls.crt", "fjord/tls.key")
+        *("ca/ca.crt", "ca/ca.key", "fjord/ca.crt", "fjord/tls.crt", "fjord/tls.key"),
+        *("ca/.gitignore", "fjord/.gitignore"),
     }
     assert stat.S_IMODE((tmp_path / "ca").stat().st_mode) == 0o700
 

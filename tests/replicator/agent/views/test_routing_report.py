@@ -15,26 +15,27 @@ from tests.support.routing_harness import RoutingHarness
 @pytest.mark.parametrize(
     ("fallback", "service", "suggested"),
     [
-        (None, {}, True),
+        ("auto", {}, True),
         (True, {}, False),
         (False, {}, False),
-        (None, {"affinity": "none"}, False),
-        (None, {"spec": {"selector": None}}, False),
-        (None, {"spec": {"clusterIP": "None"}}, False),
+        ("auto", {"affinity": "none"}, False),
+        ("auto", {"spec": {"selector": None}}, False),
+        ("auto", {"spec": {"clusterIP": "None"}}, False),
     ],
 )
-def test_fallback_is_suggested_while_it_is_unset_and_a_service_could_use_it(
+def test_fallback_is_suggested_while_cilium_turns_it_off_and_a_service_could_use_it(
     fallback, service, suggested
 ):
     region = RoutingHarness(fallback=fallback)
+    region.planner.inventory.has_cilium = True
     region.service(**service)
     region.pods(1)
     status = status_of(region)
-    notes = [str(one) for one in notices_of(status) if one.code == "fallback_unset"]
+    notes = [str(one) for one in notices_of(status) if one.code == "fallback_off"]
     assert [("shop/cart" in one, "target.fallback" in one) for one in notes] == [
         (True, True)
     ] * suggested
-    assert "fallback_unset" not in {one.code for one in assess(status)}
+    assert "fallback_off" not in {one.code for one in assess(status)}
     assert "while an agent is running" not in str(summary(status))
 
 
