@@ -20,7 +20,7 @@ from replicator.transport.certificate_check import check
 from tests.replicator.cli.command import CommandResult, run
 from tests.support.certificates import handshake
 
-FILES = {".gitignore", "agent.yaml", "ca.crt", "tls.crt", "tls.key", "values.yaml"}
+FILES = {"agent.yaml", "ca.crt", "tls.crt", "tls.key", "values.yaml"}
 Capture = pytest.CaptureFixture[str]
 
 
@@ -72,7 +72,7 @@ def test_init_creates_ca_operator_and_cluster_directories_with_private_keys(
     }
     for cluster in ("fjord", "mesa"):
         inner = folder / cluster
-        assert {path.name for path in inner.iterdir() if path.is_file()} == FILES
+        assert {path.name for path in inner.iterdir() if path.is_file()} == {*FILES, ".gitignore"}
         assert {path.name for path in inner.iterdir() if path.is_dir()} == {"source", "target"}
         assert (inner / "ca.crt").read_bytes() == (folder / "ca" / "ca.crt").read_bytes()
         assert stat.S_IMODE((inner / "tls.key").stat().st_mode) == 0o600
