@@ -57,7 +57,8 @@ def commands_in(text, verbs, **placeholders):
 
 async def follow(agents, text, verbs, at="fjord", **placeholders):
     for words in commands_in(text, verbs, **placeholders):
-        done = await agents.command(*words, at=at)
+        confirmation = ["--yes"] if words[0] == "forget" else []  # An operator answers the prompt.
+        done = await agents.command(*words, *confirmation, at=at)
         assert done.status == 0, done
     await agents.clock.sleep(2)
 

@@ -107,6 +107,6 @@ def test_dumps_joined_without_a_separator_are_reported_where_the_second_begins(c
 
 
 @pytest.mark.parametrize("flags", [[], ["--yes"]])
-def test_forget_without_a_terminal_warns_unless_it_has_yes(capsys, served, flags):
+def test_forget_without_a_terminal_asks_for_yes(capsys, served, flags):
     done = run(capsys, "forget", "tundra", *flags, "--agent", served.address)
     assert ("pass --yes" in done.err) == (not flags)
