@@ -5,23 +5,33 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from enum import Flag, auto
+from itertools import islice
 from typing import Protocol
 
 from clusters.model import ServiceKey
-from replicator.routing.model import Cause, DataPath, VerdictScope
+from replicator.routing.impact import needed_clusters
+from replicator.routing.model import Cause, DataPath, Summary, VerdictScope
+
+Ports = set[tuple[str, int]]
+"""IP families and port numbers."""
+_COMPARED = 3
+"""So many clusters in use show which ports are served. Comparing all would take quadratic time."""
 
 
 class ProbedPorts(Protocol):
-    """What probes know of ports, beyond the verdicts. A port is an IP family and a name."""
+    """What probes know of ports, beyond the verdicts."""
 
     def clusters_with_closed_ports(self) -> set[str]:
         """Return the clusters for which :meth:`closed` may find anything."""
 
-    def closed(self, cluster: str, key: ServiceKey) -> set[tuple[str, str]]:
+    def closed(self, cluster: str, key: ServiceKey) -> Ports:
         """Return the ports that have failed several probes, and never accepted one."""
 
-    def accepted(self, cluster: str, key: ServiceKey) -> set[tuple[str, str]]:
+    def accepted(self, cluster: str, key: ServiceKey) -> Ports:
         """Return the ports that have accepted a probe."""
+
+    def names(self, cluster: str, key: ServiceKey, ports: Ports) -> set[tuple[str, str]]:
+        """Return the IP families and names of these ports. This has to read the service."""
 
 
 class Doubt(Flag):
@@ -77,9 +87,31 @@ class Doubts:
         doubted = candidates & self._doubted
         return candidates - {name for name in doubted if self._is_unfit(name, key, in_use)}
 
+    def needed(self, key: ServiceKey, route: Summary, usable: Collection[str]) -> set[str]:
+        """Return the clusters in use from which none of the ``usable`` ones could take over."""
+        working = set(usable) - self._doubted
+        for name in sorted(self._doubted.intersection(usable)):
+            if not needed_clusters(route.active, working, route.providers):
+                break
+            if not self._is_unfit(name, key, route.active):
+                working.add(name)
+        return needed_clusters(route.active, working, route.providers)
+
     def _is_unfit(self, cluster: str, key: ServiceKey, in_use: Collection[str]) -> bool:
         if self.about(cluster, key) & ~Doubt.PODS:
             return True
-        closed = self._ports.closed(cluster, key)
-        # Many Services declare a port on which nothing listens in any cluster.
-        return bool(closed) and any(closed & self._ports.accepted(name, key) for name in in_use)
+        if not (closed := self._ports.closed(cluster, key)):
+            return False
+        others = islice((name for name in in_use if name != cluster), _COMPARED)
+        return any(self._serves(name, key, closed, cluster) for name in others)
+
+    def _serves(self, cluster: str, key: ServiceKey, closed: Ports, backup: str) -> bool:
+        """Whether a cluster serves any of the ports that are ``closed`` in a backup."""
+        ports = self._ports
+        if closed <= ports.closed(cluster, key):
+            return False  # Many Services declare a port on which nothing listens in any cluster.
+        accepted = ports.accepted(cluster, key)
+        if not closed.isdisjoint(accepted):
+            return True
+        # Target ports and node ports can have other numbers in each cluster.
+        return bool(ports.names(backup, key, closed) & ports.names(cluster, key, accepted))

@@ -1,13 +1,16 @@
 """The alerts, ``doctor`` and ``impact`` agree on whether a backup could take over."""
 
+from dataclasses import replace
 from random import Random
 
 import pytest
 
+from replicator.agent.views.probed_ports import doubts_of
 from replicator.probing.result import Result
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
 from tests.support.clustersets import command, declare_admin_port, on_clusters, states
+from tests.support.work import counting_calls
 
 MAIN, ADMIN = 8080, 9090
 
@@ -72,3 +75,22 @@ async def test_a_closed_port_of_a_backup_warns_only_if_the_local_pods_serve_it(w
     refuse(MAIN, *refusing)(world)
     await world.begin(settle=120)
     assert await states(world) == ({} if HOME in refusing else {("no_backup", "shop/cart"): 1})
+
+
+@pytest.mark.slow
+@on_clusters(12)
+async def test_a_port_that_is_closed_everywhere_is_not_compared_for_each_pair_of_clusters(world):
+    deploy(world, dict.fromkeys(world.names, 1), {"affinity": "none"})
+    refuse(ADMIN, *world.names)(world)
+    await world.begin(settle=60)
+    doubts = doubts_of(world[HOME].local.imports.router, world[HOME].views.drains.prober)
+    [(key, routes)] = world[HOME].local.imports.router.summaries.items()
+    [route] = routes.values()
+
+    def calls_with(clusters):
+        narrowed = replace(route, active=route.active[:clusters])
+        with counting_calls() as calls:
+            assert doubts.needed(key, narrowed, narrowed.active) == set()
+        return calls()
+
+    assert calls_with(12) < 1.5 * calls_with(6)

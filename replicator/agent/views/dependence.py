@@ -10,20 +10,19 @@ from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.router import Router
 from replicator.probing.ports import probed_numbers
 from replicator.routing.doubts import Doubts
-from replicator.routing.impact import needed_clusters
 from replicator.routing.model import DataPath, Reachability, VerdictScope
 
 
 def without_alternative(router: Router, doubts: Doubts) -> dict[str, set[ServiceKey]]:
-    """Return, by cluster, the services that use it and could use no other that works."""
+    """Return, by remote cluster, the services that use it and could use no other that works."""
     services_by_cluster = defaultdict[str, set[ServiceKey]](set)
     for key, summaries in router.summaries.items():
         for summary in summaries.values():
+            if summary.active == (router.local_cluster,):
+                continue
             usable = {*summary.active, *summary.standby}
             usable.difference_update(summary.causes, summary.failing_members)
-            working = doubts.fit(key, usable, summary.active)
-            movable = set(summary.active).difference(summary.members)
-            for name in needed_clusters(movable, working, summary.providers):
+            for name in doubts.needed(key, summary, usable).difference(summary.members):
                 services_by_cluster[name].add(key)
     return services_by_cluster
 

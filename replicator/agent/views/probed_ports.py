@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Mapping
 
 from clusters.model import ServiceKey
 from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.router import Router
-from replicator.probing.groups import Group
+from replicator.probing.groups import Group, ServicePort
 from replicator.probing.levels import MISSES
 from replicator.probing.prober import Prober
-from replicator.routing.doubts import Doubts
+from replicator.routing.doubts import Doubts, Ports
 
 
 def doubts_of(router: Router, prober: Prober | None) -> Doubts:
@@ -32,27 +32,26 @@ class _ProbedPorts:
             if monitor.is_remote and any(family.tried for family in monitor.table.families.values())
         }
 
-    def closed(self, cluster: str, key: ServiceKey) -> set[tuple[str, str]]:
-        return self._names(
-            cluster, key, lambda port: not port.ever_accepted and port.seen.failures >= MISSES
-        )
+    def closed(self, cluster: str, key: ServiceKey) -> Ports:
+        return {
+            (port.family, port.port)
+            for port, group in self._groups(cluster, key).items()
+            if not group.ever_accepted and group.seen.failures >= MISSES
+        }
 
-    def accepted(self, cluster: str, key: ServiceKey) -> set[tuple[str, str]]:
-        return self._names(cluster, key, lambda port: port.ever_accepted)
+    def accepted(self, cluster: str, key: ServiceKey) -> Ports:
+        groups = self._groups(cluster, key).items()
+        return {(port.family, port.port) for port, group in groups if group.ever_accepted}
 
-    def _names(
-        self, cluster: str, key: ServiceKey, is_wanted: Callable[[Group], bool]
-    ) -> set[tuple[str, str]]:
-        """Identify ports by their names, because the numbers can differ between clusters."""
-        monitor = self._monitors.get(cluster)
-        service = monitor.table.services.get(key) if monitor else None
-        ports = service.ports if service else {}
-        numbers = {(port.family, port.port) for port, group in ports.items() if is_wanted(group)}
-        if not numbers:
-            return set()
+    def names(self, cluster: str, key: ServiceKey, ports: Ports) -> set[tuple[str, str]]:
         return {
             (endpoint.family, port.name)
             for endpoint in self._source.probeable(cluster, key)
             for port in endpoint.ports or ()
-            if (endpoint.family, port.port) in numbers
+            if (endpoint.family, port.port) in ports
         }
+
+    def _groups(self, cluster: str, key: ServiceKey) -> Mapping[ServicePort, Group]:
+        monitor = self._monitors.get(cluster)
+        service = monitor.table.services.get(key) if monitor else None
+        return service.ports if service else {}

@@ -22,7 +22,6 @@ from replicator.agent.views.traces import Survey, failover_obstacle, trace_of
 from replicator.diagnosis.steps import Step, Trace
 from replicator.routing.doubts import Doubt
 from replicator.routing.faults import has_fault
-from replicator.routing.impact import needed_clusters
 from replicator.routing.model import Cause, Reason, Route, RouteOutcome, Summary
 from replicator.routing.uses import Use
 
@@ -208,8 +207,7 @@ class ServiceStates:
         usable = {*route.active, *route.standby, *route.reserves}
         if len(usable) == 1 and not route.unfit:
             return False
-        working = self._doubts.fit(key, usable, route.active)
-        return bool(needed_clusters(route.active, working, route.providers))
+        return bool(self._doubts.needed(key, route, usable))
 
     def _needs_trace(self, key: ServiceKey) -> bool:
         """Rule out the services whose state is known, and those that are scaled to zero."""
