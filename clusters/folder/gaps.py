@@ -64,6 +64,7 @@ class GapFinder:
             services=frozenset(self._catalog.with_fronts(services)),
             paths=tuple(sorted(self._unseen | doubtful.keys())),
             is_unbounded=is_unbounded and not self._is_record_current,
+            has_damaged_file=bool(doubtful),
         )
 
     def _was_unseen(self, path: Path) -> bool:

@@ -133,8 +133,10 @@ class PolicyReader:
         annotations = policies.annotations(view.key)
         if view.key in self._hidden and not annotations and not policies.is_complete:
             # Nothing records the policy, but the slices list no cluster that it forbids.
-            listed = {part.cluster for part in view.slices if part.has_serving}
-            return replace(IMPORT_DEFAULT, failover=FailoverOrder(tuple(sorted(listed))))
+            listed = {part.cluster for part in view.slices if part.manifest.get("endpoints")}
+            # An absent directory alone is too little reason to import no new service at all.
+            if view.slices or self._inventory.source.health().gaps.has_damaged_file:
+                return replace(IMPORT_DEFAULT, failover=FailoverOrder(tuple(sorted(listed))))
         if not annotations and view.local.misplaced_failover is not None:
             annotations = {FAILOVER: view.local.misplaced_failover}
         return read_policy(annotations, IMPORT_DEFAULT, known=self._is_member)[0]
