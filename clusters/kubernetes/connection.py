@@ -147,9 +147,11 @@ class ApiConnection:
         access, base = await self._read_if_changed()
         if access.plugin is not None:
             return await self._with_plugin(base, access, access.plugin)
-        if access.token_file is not None:
-            return _with_token(base, await asyncio.to_thread(read_token, access.token_file))
-        return base
+        if access.token_file is None:
+            return base
+        if access.authorization and not await asyncio.to_thread(access.token_file.exists):
+            return base  # kubectl falls back to the kubeconfig's token too.
+        return _with_token(base, await asyncio.to_thread(read_token, access.token_file))
 
     async def _read_if_changed(self) -> tuple[Access, ConnectionSettings]:
         """Return the static connection settings, rebuilding them if a source file changed."""

@@ -31,7 +31,7 @@ class Advertise(StrEnum):
 def mode_of(folder: Path) -> Advertise | None:
     """Return the mode in a cluster's Helm values; None if they are missing or invalid."""
     try:
-        values = yaml.safe_load((folder / "values.yaml").read_text(encoding="utf-8"))
+        values = yaml.safe_load((folder / "values.yaml").read_bytes())
         return Advertise((values["config"].get("source") or {}).get("advertise", "pods"))
     except (OSError, ValueError, KeyError, TypeError, AttributeError, yaml.YAMLError):
         return None

@@ -339,7 +339,7 @@ def _read_register(path: Path) -> dict[str, Member]:
     if not path.exists():
         return {}
     try:
-        document = yaml.safe_load(path.read_text(encoding="utf-8"))
+        document = yaml.safe_load(path.read_bytes())
         return {str(name): _member(str(name), entry) for name, entry in document.items()}
     except (*_UNREADABLE, InputError, yaml.YAMLError) as error:
         message = f"{path} cannot be read as the list of clusters"

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import errno
 import time
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from clusters.file_watch import Moves, watching
+from clusters.file_watch import POLL_SECONDS, Moves, watching
 from clusters.folder.manifest_file import counts
 from tests.support.clock import FakeClock
 
@@ -44,3 +46,50 @@ async def test_half_of_a_rename_holds_back_later_changes_only_briefly(tmp_path, 
         (watched / ".cart.new").rename(watched / "cart.yaml")
         assert (await watch.wait()).more
     assert [call.args for call in watchdog_time.sleep.call_args_list if call.args[0] > 0.1] == []
+
+
+@pytest.mark.linux("inotify")
+async def test_without_a_free_inotify_instance_the_watch_polls_until_it_gets_one(
+    tmp_path, monkeypatch
+):
+    def exhausted(*_, **__):
+        raise OSError(errno.EMFILE, "inotify instance limit reached")
+
+    clock = FakeClock()
+    with monkeypatch.context() as patch:
+        patch.setattr("clusters.file_watch.Observer", exhausted)
+        with watching(tmp_path, clock=clock, counts=counts) as watch:
+            for _ in range(2):
+                waiting = asyncio.create_task(watch.wait())
+                await asyncio.sleep(0)
+                clock.advance(POLL_SECONDS)
+                assert (await waiting).more
+            patch.undo()
+            watch.follow()
+            (tmp_path / "cart.yaml").touch()
+            assert (await watch.wait()).more
+
+
+@pytest.mark.linux("inotify")
+async def test_a_directory_that_is_recreated_with_its_old_inode_is_watched_again(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr("clusters.file_watch._inodes", lambda _: [(1, 1)])  # As on ext4.
+    watched = tmp_path / "watched"
+    watched.mkdir()
+    with watching(watched, clock=FakeClock(), counts=counts) as watch:
+        watched.rmdir()
+        watched.mkdir()
+        await watch.wait()
+        (watched / "cart.yaml").touch()
+        assert (await asyncio.wait_for(watch.wait(), 20)).more
+
+
+@pytest.mark.linux("inotify, which reports a rename in two halves")
+async def test_a_file_that_is_renamed_in_from_elsewhere_counts_as_complete(tmp_path):
+    watched = tmp_path / "watched"
+    watched.mkdir()
+    (tmp_path / "draft").write_text("{}")
+    with watching(watched, clock=FakeClock(), counts=counts) as watch:
+        (tmp_path / "draft").rename(watched / "cart.yaml")
+        assert (await watch.wait()).placed == {watched / "cart.yaml"}

@@ -60,13 +60,20 @@ async def test_the_last_addresses_outlast_silent_name_servers_until_an_answer_co
         assert await resolved(FallbackResolver(), "api.test") == [("127.0.0.3", 443)]
 
 
-async def test_a_deleted_name_has_no_fallback_and_a_peers_name_never_has_one(system):
+@pytest.mark.parametrize("error", [socket.EAI_AGAIN, socket.EAI_NONAME, socket.EAI_FAIL])
+async def test_the_last_addresses_outlast_any_failure_but_a_peer_is_not_dialed_there(system, error):
     system.answers["api.test"] = "127.0.0.2"
     await Resolver().resolve("api.test")
-    for error in (socket.EAI_AGAIN, socket.EAI_NONAME):
-        system.answers["api.test"] = error
-        with pytest.raises(socket.gaierror):
-            await Resolver().resolve("api.test")
+    system.answers["api.test"] = error
+    with pytest.raises(socket.gaierror):
+        await Resolver().resolve("api.test")
+    assert await resolved(FallbackResolver(), "api.test") == [("127.0.0.2", 443)]
+
+
+async def test_a_name_that_never_had_an_address_fails_without_waiting_again(system):
+    system.answers["api.test"] = socket.EAI_NONAME
+    with pytest.raises(socket.gaierror):
+        await FallbackResolver().resolve("api.test")
     with Gate() as system.gates["api.test"], pytest.raises(socket.gaierror, match="lookup failed"):
         await FallbackResolver().resolve("api.test")
 

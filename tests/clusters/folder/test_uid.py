@@ -154,3 +154,10 @@ async def test_a_deleted_uid_file_is_restored_while_the_cluster_runs(tmp_path: P
         (tmp_path / UID_FILE).unlink()
         await harness.until(lambda: clock.advance(1) or (tmp_path / UID_FILE).exists())
     assert read_or_make_uid([tmp_path]) == uid
+
+
+def test_a_new_uid_file_is_made_durable_with_its_directory(tmp_path, monkeypatch):
+    synced = []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
+    read_or_make_uid([tmp_path])
+    assert synced == [(tmp_path / UID_FILE).stat().st_ino, tmp_path.stat().st_ino]

@@ -23,6 +23,7 @@ from clusters.kubernetes.client import ApiSession, ApiUnreachableError, WarningL
 from clusters.kubernetes.connection import ApiConnection
 from clusters.kubernetes.credentials import CredentialsError
 from clusters.kubernetes.kubeconfig import KubeconfigError
+from clusters.lookups import Resolver
 from testbed.waiting import eventually
 from tests.clusters.kubernetes.certificates import Authority
 from tests.clusters.kubernetes.kubeconfigs import kubeconfig, write
@@ -536,3 +537,27 @@ async def test_an_api_server_whose_name_is_not_resolved_is_blamed_on_dns(tmp_pat
     async with ApiSession(connection, clock, response_timeout=30, warnings=WarningLog()) as session:
         with pytest.raises(ApiUnreachableError, match="DNS servers"):
             await session.call("GET", "/version", limit=100)
+
+
+async def test_a_deleted_name_is_blamed_when_its_last_address_fails(tmp_path, monkeypatch):
+    system = SystemResolver(monkeypatch)
+    system.answers["api.test"] = "127.0.0.1"
+    await Resolver().resolve("api.test")
+    system.answers["api.test"] = socket.EAI_NONAME
+    clock = SystemClock()
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        config = kubeconfig({}, server=f"http://api.test:{closed.getsockname()[1]}")
+        connection = connect(write(tmp_path / "c", config), clock)
+        async with ApiSession(connection, clock, response_timeout=30, warnings=WarningLog()) as api:
+            with pytest.raises(ApiUnreachableError, match="check that host name"):
+                await api.call("GET", "/version", limit=100)
+
+
+async def test_a_token_stands_in_for_a_missing_token_file(tmp_path, clock):
+    config = kubeconfig({"tokenFile": "token", "token": "inline"})
+    connection = connect(write(tmp_path / "c", config), clock)
+    assert await token_of(connection) == "inline"
+    swap(tmp_path / "token", "rotated")
+    clock.advance(60)
+    assert await token_of(connection) == "rotated"

@@ -168,3 +168,26 @@ async def test_a_hanging_plugin_times_out_after_60_seconds(tmp_path: Path) -> No
     clock.advance(61)
     with pytest.raises(CredentialsError, match="timed out after 60 s"):
         await task
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_token_file_may_start_with_a_byte_order_mark(tmp_path, encoding):
+    (tmp_path / "token").write_text("tok-1\r\n", encoding=encoding)
+    assert read_token(tmp_path / "token") == "tok-1"
+
+
+async def test_a_plugin_may_leave_a_child_that_keeps_its_stderr(tmp_path):
+    os.mkfifo(tmp_path / "release")
+    output = json.dumps({"status": {"token": "tok"}})
+    script = f"cat {tmp_path}/release > /dev/null & echo '{output}'"
+    try:
+        credential = await asyncio.wait_for(run(ExecPlugin(("sh", "-c", script), VERSION)), 20)
+    finally:
+        (tmp_path / "release").write_bytes(b"")
+    assert credential.token == "tok"
+
+
+async def test_a_plugin_is_found_although_its_own_path_lacks_it(tmp_path):
+    script = """echo '{"status": {"token": "tok"}}'"""
+    credential = await run(ExecPlugin(("sh", "-c", script), VERSION, {"PATH": str(tmp_path)}))
+    assert credential.token == "tok"

@@ -354,3 +354,52 @@ async def test_a_head_and_its_entries_are_written_in_one_transaction(tmp_path: P
     _, (stored,) = await journal.load()
     assert (stored.head, stored.entries) == (b"head 1", [(b"e", 1, 0, b"v")])
     await journal.close()
+
+
+async def test_a_large_batch_is_stored_within_the_999_variables_of_sqlite_3_31(
+    tmp_path, monkeypatch
+):
+    connect = sqlite3.connect
+
+    def with_old_limit(*arguments, **options):
+        connection = connect(*arguments, **options)
+        connection.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 999)
+        return connection
+
+    async def stored(folder):
+        journal = await Journal.open(folder)
+        await journal.persist_own(batch(1, 1300))
+        await journal.persist_remote([remote(1, 1300)])
+        await journal.close()
+        return await read_all(folder)
+
+    expected = await stored(tmp_path / "new")
+    monkeypatch.setattr(sqlite3, "connect", with_old_limit)
+    assert await stored(tmp_path / "old") == expected
+
+
+LARGE_CHANGE = """
+import asyncio, sys
+from pathlib import Path
+from replicator.agent.storage.journal import Journal
+from tests.replicator.agent.test_journal_faults import batch, read_all, remote
+
+async def main(folder):
+    journal = await Journal.open(folder)
+    for size in (300, 200):
+        await journal.persist_own(batch(1, 20_000, size))
+        await journal.persist_remote([remote(1, 20_000)])
+    await journal.close()
+    await read_all(folder)
+
+asyncio.run(main(Path(sys.argv[1])))
+"""
+
+
+def test_a_large_change_needs_no_temporary_directory(tmp_path):
+    scratch = tmp_path / "scratch"
+    scratch.mkdir()
+    os.utime(scratch, ns=(0, 0))  # SQLite unlinks its temporary files, which leaves this trace.
+    command = [sys.executable, "-c", LARGE_CHANGE, str(tmp_path / "state")]
+    subprocess.run(command, env=os.environ | {"SQLITE_TMPDIR": str(scratch)}, check=True)
+    assert scratch.stat().st_mtime_ns == 0

@@ -171,3 +171,12 @@ def test_overlaps_equal_the_intersection_of_the_address_sets(ours, theirs):
         return {address for text in texts for address in ip_network(text, strict=False)}
 
     assert addresses(address_ranges.overlaps(ours, theirs)) == addresses(ours) & addresses(theirs)
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-8-sig"])
+def test_the_mode_is_inherited_from_files_that_were_saved_on_windows(init, tmp_path, encoding):
+    init("east", "--advertise=nodes")
+    for path in (tmp_path / "east" / "values.yaml", *tmp_path.glob("*.yaml")):
+        path.write_text(path.read_text(), encoding=encoding, newline="\r\n")
+    assert init("west").status == 0
+    assert source_of(tmp_path / "west") == {"advertise": "nodes"}

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -80,3 +81,27 @@ async def test_padding_names_the_host_for_gateways_that_route_by_sni(harness, di
     url = url_of(listener).replace("127.0.0.1", host)
     assert await dialer.exchange_padding(url, 1.0, None) is Exchange.COMPLETED
     assert names == [sent]
+
+
+async def test_an_address_that_accepts_and_hangs_does_not_hide_the_next(
+    harness,  # noqa: F811 - the fixture
+    dialer,
+    monkeypatch,
+):
+    server = await harness.listen()
+    port = urlsplit(url_of(server)).port
+    look_up = socket.getaddrinfo
+
+    def two_addresses(host, *arguments, **options):
+        hosts = ["127.0.0.2", "127.0.0.1"] if host == "mesa.test" else [host]
+        return [answer for one in hosts for answer in look_up(one, *arguments, **options)]
+
+    monkeypatch.setattr(socket, "getaddrinfo", two_addresses)
+    url = f"https://mesa.test:{port}"
+    with socket.create_server(("127.0.0.2", port)):
+        for _ in range(2):
+            with pytest.raises(TransportError, match="accepted the connection, but"):
+                await dialer.dial(url, "mesa", 0.5)
+        link = await dialer.dial(url, "mesa", 10)
+    assert link.identity.cluster == "mesa"
+    await link.close("done")
