@@ -90,6 +90,7 @@ nav:
       - reference/cli.md
       - reference/metrics.md
       - reference/error-codes.md
+      - reference/limits.md
       - reference/http-api.md
       - reference/protocol.md
       - reference/compatibility.md

@@ -34,6 +34,9 @@ _CONNECT_SECONDS = 3.0
 _RESPONSE_SECONDS = 30.0
 _LINE_LIMIT = 1 << 20
 LONGEST_ANSWER = 1 << 26
+_OFFERS_PER_PAGE = 1000
+"""A row of ``/v1/services`` has one offer for each cluster that exports the service."""
+_MOST_SERVICES = 200_000
 """Maximum response size in bytes. Snapshots are exempt, as they grow with the clusterset."""
 _REFUSED = (401, 403)
 _BAD_INPUT = (400, 404, 405)
@@ -244,12 +247,26 @@ class AgentClient:
 
     def items(self, path: str) -> list[Json]:
         """Return the ``items`` of a list response such as ``/v1/peers``."""
+        if path == "services" and self._cluster is not None:
+            return self._services_in_pages()
         try:
             return self._items_of(self._get(path))
         except InputError as error:
             if (path, error.code) != ("decisions", "not_found"):
                 raise
             return []  # release 0.1 has no signed decisions
+
+    def _services_in_pages(self) -> list[Json]:
+        """Ask another cluster for its services, in pages that fit into a peer link's frames."""
+        most = max(1, _OFFERS_PER_PAGE // max(1, len(self.items("clusters"))))
+        rows: dict[tuple[str, str], Json] = {}
+        for first in range(0, _MOST_SERVICES, most):
+            page = self.items(f"services?first={first}&most={most}")
+            # A service that is created meanwhile moves another one into two pages.
+            rows |= {(str(row.get("namespace")), str(row.get("service"))): row for row in page}
+            if len(page) < most:
+                return list(rows.values())
+        raise self._invalid_response("too many services")
 
     def _items_of(self, document: Json) -> list[Json]:
         items = document.get("items")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import sys
+from collections.abc import Iterable, Iterator
 from enum import StrEnum
-from itertools import groupby
+from itertools import groupby, islice
 from typing import Annotated
 
 import typer
@@ -15,12 +16,15 @@ from replicator.console.output import (
     AgentOption,
     connect,
     emit,
+    render,
     selection,
     warn,
 )
-from replicator.console.suggestions import require_service
+from replicator.console.suggestions import require_service, service_name
 from replicator.errors import InputError
 from replicator.formats import Json
+
+_BATCH_SIZE = 500
 
 
 class Reader(StrEnum):
@@ -58,18 +62,15 @@ def export(
     client = connect(agent, at)
     parts = (service or "").split("/", 2)
     chosen = selection(service and "/".join(parts[:2]), None)
-    items = list(client.routed(chosen))
-    if service and not items:
+    items: Iterable[Json] = _warning_of_unrouted(client.routed(chosen))
+    if service and not (items := list(items)):
         require_service(client, f"{chosen.namespace}/{chosen.service}")
-    unrouted = {f"{row['namespace']}/{row['service']}" for row in items if row.get("unrouted")}
-    for name in sorted(unrouted):
-        warn(f"warning: an internal error prevents routing {name}; see `replicator doctor`")
     for note in silent_clusters(client):
         warn(f"warning: {note}")
     if parts[2:]:
-        items = _only_port(items, parts[2])
+        items = _only_port(list(items), parts[2])
     if reader is Reader.PROMETHEUS:
-        emit([*prometheus(items)])
+        _emit_list(prometheus(items))
         return
     local = client.status()["agent"]["cluster"]
     if service is not None:
@@ -79,6 +80,24 @@ def export(
     services = groupby(items, lambda item: f"{item['namespace']}/{item['service']}")
     emit({"resources": [_assignment(name, rows, local) for name, rows in services]})
     warn("warning: Envoy needs exactly one resource per file; name NAMESPACE/SERVICE[/PORT]")
+
+
+def _warning_of_unrouted(items: Iterable[Json]) -> Iterator[Json]:
+    unrouted = set[str]()
+    for item in items:
+        if item.get("unrouted") and (name := service_name(item)) not in unrouted:
+            unrouted.add(name)
+            warn(f"warning: an internal error prevents routing {name}; see `replicator doctor`")
+        yield item
+
+
+def _emit_list(targets: Iterator[Json]) -> None:
+    """Print a list as it arrives. A failure leaves invalid JSON, which Prometheus ignores."""
+    opening = "["
+    while batch := list(islice(targets, _BATCH_SIZE)):
+        sys.stdout.write(opening + render(batch, "json").removeprefix("[").removesuffix("\n]\n"))
+        opening = ","
+    sys.stdout.write("[]\n" if opening == "[" else "\n]\n")
 
 
 def _only_port(items: list[Json], name: str) -> list[Json]:

@@ -7,6 +7,7 @@ and a final newline. Colour is used only on a terminal.
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import re
@@ -17,7 +18,7 @@ from collections.abc import Callable, Iterable, Sequence
 from enum import StrEnum
 from itertools import islice
 from pathlib import Path
-from typing import Annotated, Any, TextIO
+from typing import Annotated, Any, BinaryIO, TextIO
 
 import typer
 
@@ -32,6 +33,7 @@ from replicator.errors import InputError, ReplicatorError
 _UNSAFE = re.compile(
     "[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
 )
+_INPUT_LIMIT = 2 << 30
 STDIN = "-"
 _ROWS_PER_TABLE = 5000
 """Maximum rows per table when streaming a long list."""
@@ -149,10 +151,28 @@ class DocumentFormat(StrEnum):
     YAML = "yaml"
 
 
+def _check_size(size: int, name: str) -> None:
+    if size > _INPUT_LIMIT:
+        message = f"{shown_name(name)} is larger than the limit of {_INPUT_LIMIT >> 30} GiB"
+        raise InputError(message, cure="split it, for example by namespace")
+
+
+def _read_within_limit(stream: BinaryIO, name: str) -> bytes:
+    content = io.BytesIO()
+    while part := stream.read(1 << 20):
+        content.write(part)
+        _check_size(content.tell(), name)
+    return content.getvalue()
+
+
 def read_file(name: str) -> bytes:
     """Read a file, or standard input for ``-``. Raises :class:`InputError` on failure."""
     try:
-        return sys.stdin.buffer.read() if name == STDIN else Path(name).read_bytes()
+        if name == STDIN:
+            return _read_within_limit(sys.stdin.buffer, name)
+        with Path(name).open("rb") as file:
+            _check_size(os.fstat(file.fileno()).st_size, name)
+            return _read_within_limit(file, name)
     except (OSError, ValueError) as error:
         cure = "pass a readable file, or - for standard input"
         raise InputError.unread(name, error, cure) from error

@@ -14,7 +14,6 @@ from clusters.names import LABEL_MANAGED_BY, LABEL_PROXIED, source_cluster_of
 from replicator.lab.chaos.ledger import Element
 
 NAMESPACE = "replicator-chaos"
-_Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
 def endpoint_slice(service: str, addresses: Sequence[str]) -> dict[str, Any]:
@@ -63,7 +62,7 @@ class Target:
 
 
 def _load(path: Path) -> dict[str, Any]:
-    document: dict[str, Any] = yaml.load(path.read_bytes(), _Loader)  # noqa: S506 - a safe loader
+    document: dict[str, Any] = yaml.load(path.read_bytes(), yaml.CSafeLoader)
     return document
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import tracemalloc
 from typing import Any
 
 import pytest
@@ -206,3 +207,24 @@ def test_an_invalid_kind_or_name_is_rejected_with_its_field(
 ) -> None:
     with pytest.raises(ManifestError, match=field):
         reference(manifest)
+
+
+@pytest.mark.parametrize("head", ["apiVersion: v1\n", "# edited\nkind: List\n"])
+def test_a_yaml_list_needs_little_more_memory_than_its_objects(head):
+    items = [slice_of(f"cart-{number}") for number in range(300)]
+    text = head + yaml.safe_dump({"items": json.loads(json.dumps(items))})
+    text += "" if "kind" in head else "kind: List\n"
+    tracemalloc.start()
+    try:
+        objects = read(text)
+        kept, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert objects == items
+    assert peak < 2 * kept
+
+
+def test_an_anchor_may_be_defined_again_as_in_kubectl():
+    assert parse_documents("a: &x 1\nb: *x\nc: &x 2\nd: *x\n", "file") == [
+        ({"a": 1, "b": 1, "c": 2, "d": 2}, 1)
+    ]
