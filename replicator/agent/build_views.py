@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
 from typing import TYPE_CHECKING
 
 from clusters.clock import Clock
+from clusters.model import ServiceKey
 from replicator.agent.agent import Agent
 from replicator.agent.failover import Failover
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.mtu_tests import MtuTests
 from replicator.agent.open_connections import OpenConnections
+from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.clusters import ClusterViews
 from replicator.agent.views.decisions import Operations
 from replicator.agent.views.drains import DrainViews
@@ -29,6 +32,7 @@ from replicator.controllers.remote_view import RemoteView
 from replicator.metrics import Metrics
 from replicator.probing.dialer import Dial
 from replicator.probing.source_address import CanSend
+from replicator.routing.model import Summary
 from replicator.transport.tls import LiveTls
 
 if TYPE_CHECKING:
@@ -58,6 +62,11 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
     sessions = replica.sessions
     leadership = agent.leadership
     imports = local.imports
+
+    def routes_of(key: ServiceKey) -> Collection[Summary]:
+        waiting = imports.writer.waiting if imports.writer else {}
+        return routes_with_clients(imports.planner, waiting, key).values()
+
     clusters = ClusterViews(
         config,
         replica.own,
@@ -67,6 +76,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
         imports.router,
         clock,
         agent.publisher.blocked_seconds,
+        routes_of,
     )
     ignored = IgnoredInputs(config, local, replica, tls, failover.settings)
     optional = imports.companions, connections, xds

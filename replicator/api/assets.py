@@ -12,10 +12,10 @@ from pathlib import Path
 from aiohttp import web
 
 _DIRECTORY = Path(__file__).parent / "page"
-_FILES = {"/": "index.html"} | {
-    f"/{name}": name for name in ("page.css", "page.js", "clusters.js", "details.js", "traffic.js")
-}
 _TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
+_FILES = {"/": "index.html"} | {
+    f"/{file.name}": file.name for file in _DIRECTORY.iterdir() if file.suffix in {".css", ".js"}
+}
 _POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
     "img-src 'self' data:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'"

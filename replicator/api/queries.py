@@ -21,10 +21,15 @@ from clusters.names import DNS_LABEL, DNS_SUBDOMAIN, LONGEST_NAME, is_dns_label,
 from clusters.problem import Code, Problem
 from replicator.api import compat
 from replicator.api.endpoint_history import endpoint_history
-from replicator.api.schema.common import Page, Rows
+from replicator.api.schema.common import Rows
 from replicator.api.schema.connections import ConnectionCount
 from replicator.api.schema.decisions import DecisionRow, FormerDecision
-from replicator.api.schema.endpoints import EndpointHistory, ServiceRow, StatedChanges
+from replicator.api.schema.endpoints import (
+    EndpointHistory,
+    RouteChanges,
+    ServicePage,
+    StatedChanges,
+)
 from replicator.api.schema.explain import Explanation
 from replicator.api.schema.impact import OUTAGE, SCENARIOS, DrainProgress, Impact, WhatIf
 from replicator.api.schema.status import AssessedStatus
@@ -209,10 +214,12 @@ def _clusters(views: AgentViews, params: Params) -> Rows[ClusterRow]:
     return {"items": views.state.clusters(int(params["within"]) if "within" in params else None)}
 
 
-def _services(views: AgentViews, params: Params) -> Page[ServiceRow]:
-    """List the services and the clusters that export them."""
+def _services(views: AgentViews, params: Params) -> ServicePage:
+    """List the services, the clusters that export them, and where local clients go."""
     most = int(params["most"]) if "most" in params else None
-    return views.state.services(params.get("search", ""), int(params.get("first", 0)), most)
+    first = int(params.get("first", 0))
+    only_affected = bool(int(params.get("affected", 0)))
+    return views.state.services(params.get("search", ""), first, most, only_affected=only_affected)
 
 
 def _endpoints(views: AgentViews, params: Params) -> Iterator[EndpointItem]:
@@ -248,6 +255,11 @@ def _endpoint_history(views: AgentViews, params: Params) -> EndpointHistory:
     """List the latest 500 changes to a service's endpoints, and the decisions that affect them."""
     address = str(ip_address(params["address"])) if "address" in params else None
     return endpoint_history(views, ServiceKey(params["namespace"], params["service"]), address)
+
+
+def _route_history(views: AgentViews, _: Params) -> RouteChanges:
+    """List the latest 100 changes of routes and verdicts, each with the services that share it."""
+    return views.explanations.route_changes()
 
 
 def _decisions(views: AgentViews, _: Params) -> Rows[DecisionRow]:
@@ -306,6 +318,7 @@ QUERIES = {
         _services,
         (
             Parameter("search", _TEXT, "Words that must all occur in NAMESPACE/NAME."),
+            Parameter("affected", _NUMBER, "1 for only abnormal routes and several writers."),
             Parameter("first", _NUMBER, "Zero-based offset of the first row."),
             Parameter("most", _NUMBER, "Maximum number of rows."),
         ),
@@ -340,6 +353,7 @@ QUERIES = {
         ),
         remote_allowed=True,
     ),
+    "route-history": Query(_route_history),
     "decisions": Query(_decisions, remote_allowed=True),
     "history": Query(_history, remote_allowed=True),
     "policies": Query(_policies, remote_allowed=True),

@@ -67,6 +67,10 @@ class RouteHistory:
         since = self._routed_since.get(key, 0)
         return self._services.get(key) or ServiceHistory(Timeline(since), Timeline(since))
 
+    def changed(self) -> Mapping[ServiceKey, ServiceHistory]:
+        """Return the histories of the services that have not always been routed normally."""
+        return self._services
+
     def note_route(self, route: Route, output: Output, previous: Summary | None) -> None:
         """Record a route if it differs from the ``previous`` one."""
         self._routed_since.setdefault(route.key, self._wall_ns())

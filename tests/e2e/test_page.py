@@ -13,15 +13,12 @@ from clusters.clock import SystemClock
 from replicator.lab.harness.processes import AGENT, Churn, World
 from replicator.lab.harness.relay import REGIONS, one_way_ms
 from replicator.origins.decisions import Subject
-from tests.support.browser import PROGRAM, browsing
+from tests.e2e.status_page import IN_CHROMIUM
+from tests.support.browser import browsing
 from tests.support.decisions import decision, shown
 from tests.support.fake_views import FakeViews, ServedViews, cluster, peer
 
-pytestmark = [
-    pytest.mark.e2e,
-    pytest.mark.slow,
-    pytest.mark.skipif(not PROGRAM, reason="there is no chromium in PATH"),
-]
+pytestmark = IN_CHROMIUM
 GOOD = "document.querySelector('#verdict.good')"
 CUT = "document.querySelector('#map line.bad')"
 

@@ -2,14 +2,11 @@
 
 import pytest
 
-from tests.support.browser import PROGRAM, browsing
+from tests.e2e.status_page import IN_CHROMIUM
+from tests.support.browser import browsing
 from tests.support.fake_views import FakeViews, ServedViews, cluster, peer
 
-pytestmark = [
-    pytest.mark.e2e,
-    pytest.mark.slow,
-    pytest.mark.skipif(not PROGRAM, reason="there is no chromium in PATH"),
-]
+pytestmark = IN_CHROMIUM
 OVERLAPS = """(() => {
   const boxes = [...document.querySelectorAll('#map text, #map circle')]
     .map((one) => [one, one.getBoundingClientRect()]).filter(([, box]) => box.width);

@@ -4,27 +4,20 @@
 manual's screenshots to that directory.
 """
 
-import io
 import json
 import os
 from pathlib import Path
 
 import pytest
 
-from clusters.clock import SystemClock
 from replicator.errors import RefusedError
-from replicator.lab.demo.screen import Screen
-from replicator.lab.demo.stage import PATIENCE_SECONDS, Plan, Stage
-from replicator.lab.demo.world import DemoWorld
+from replicator.lab.demo.stage import PATIENCE_SECONDS
 from replicator.lab.harness.relay import REGIONS
-from tests.support.browser import PROGRAM, browsing
+from tests.e2e.status_page import IN_CHROMIUM, demo_world
+from tests.support.browser import browsing
 from tests.support.fake_views import FakeViews, ServedViews
 
-pytestmark = [
-    pytest.mark.e2e,
-    pytest.mark.slow,
-    pytest.mark.skipif(not PROGRAM, reason="there is no chromium in PATH"),
-]
+pytestmark = IN_CHROMIUM
 VIRGINIA, OREGON, IRELAND, SAO_PAULO, TOKYO = REGIONS
 MARKUP = "<b id=no>x</b>"
 
@@ -48,21 +41,15 @@ async def arrows(tab):
 
 @pytest.fixture
 async def demo(tmp_path):
-    clock = SystemClock()
-    world = DemoWorld(tmp_path, REGIONS, clock, wan=True)
-    plan = Plan(60, len(REGIONS), 1, wan=True, keep=True)
-    try:
-        await Stage(plan, clock, Screen(io.StringIO()), world).start()
+    async with demo_world(tmp_path, REGIONS, wan=True) as world:
         yield world
-    finally:
-        await world.stop()
 
 
 async def test_the_status_page_map_shows_where_traffic_goes_after_each_demo_fault(demo, tmp_path):
     async with browsing(tmp_path / "browser") as tab:
         await tab.open(f"http://{demo.address(VIRGINIA)}/")
         await map_shows(tab, VIRGINIA, "active", *["active"] * 3)
-        await map_shows(tab, OREGON, "fallback", *["fallback"] * 3)
+        await map_shows(tab, OREGON, "standby", *["fallback"] * 3)
         await map_shows(tab, IRELAND, "standby", *["standby"] * 3)
         await map_shows(tab, SAO_PAULO, "no endpoints")
         assert await arrows(tab) == [0, 1]
@@ -83,6 +70,7 @@ async def test_the_status_page_map_shows_where_traffic_goes_after_each_demo_faul
         if folder := os.environ.get("REPLICATOR_E2E_PICTURES"):
             await tab.until("document.querySelectorAll('#map line.bad').length == 4")
             await tab.until("$('rows').textContent.includes('6 ready')")
+            await tab.until("$('sentence').textContent.includes('Cluster')")
             await tab.value("$('more').open = false")
             for scheme in ("light", "dark"):
                 await tab.picture(Path(folder) / f"page-{scheme}.png", 1280, 900, scheme)

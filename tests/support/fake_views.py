@@ -180,11 +180,14 @@ class FakeViews:
     def clusters(self, within: float | None = None) -> list[Json]:
         return list(self.status()["clusters"])
 
-    def services(self, search: str = "", first: int = 0, most: int | None = None) -> Json:
-        names = [(f"{row['namespace']}/{row['service']}", row) for row in self.service_rows]
+    def services(self, search="", first=0, most=None, *, only_affected=False) -> Json:
+        routed = (row for row in self.service_rows if row.get("route"))
+        affected = [row for row in routed if row["route"]["outcome"] != "normal"]
+        rows = affected if only_affected else self.service_rows
+        names = [(f"{row['namespace']}/{row['service']}", row) for row in rows]
         found = [row for name, row in names if search in name]
         told = found[first : None if most is None else first + most]
-        return {"items": copy.deepcopy(told), "total": len(found)}
+        return {"items": copy.deepcopy(told), "total": len(found), "affected": len(affected)}
 
     def endpoints(self, chosen: Selection) -> Iterator[Json]:
         self.asked.append(chosen)
@@ -206,6 +209,9 @@ class FakeViews:
     def timelines(self, _: ServiceKey) -> tuple[Json, Json]:
         empty = {"items": [], "since": "0", "truncated": False}
         return empty, empty
+
+    def route_changes(self) -> Json:
+        return {"items": [], "truncated": False}
 
     def shadow(self) -> Iterator[Json]:
         return iter(copy.deepcopy(self.difference_rows))

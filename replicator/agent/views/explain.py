@@ -25,13 +25,13 @@ from replicator.agent.views.explain_probe import probe_service
 from replicator.agent.views.explain_routes import LACKS_FAMILY, ServiceRoutes
 from replicator.agent.views.ignored_inputs import manifest_problems
 from replicator.agent.views.probe_failures import current_failures
-from replicator.agent.views.route_history import timelines_of
+from replicator.agent.views.route_history import latest_changes, timelines_of
 from replicator.agent.views.routing_report import RoutingReport
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.traces import failover_obstacle, trace_of
 from replicator.agent.views.unverified_families import UnverifiedFamilies
 from replicator.api.feed import Committed, Feed, Removed
-from replicator.api.schema.endpoints import RouteTimeline
+from replicator.api.schema.endpoints import RouteChanges, RouteTimeline
 from replicator.api.schema.explain import ExplainedEndpoint, Explanation
 from replicator.api.schema.explain_probe import ProbeReport
 from replicator.config import Config
@@ -123,6 +123,10 @@ class Explanations:
     def timelines(self, key: ServiceKey) -> tuple[RouteTimeline, RouteTimeline]:
         """Return a service's past routes, and the past verdicts on its endpoints."""
         return timelines_of(self.local.imports.planner, key)
+
+    def route_changes(self) -> RouteChanges:
+        """Return the latest changes of all services' routes and verdicts."""
+        return latest_changes(self.local.imports.planner)
 
     def _unexplained(self, key: ServiceKey, address: str | None) -> Explanation:
         return {

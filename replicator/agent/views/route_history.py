@@ -1,37 +1,107 @@
-"""Renders the past routes and verdicts of one service for ``replicator history``."""
+"""Renders past routes and verdicts, for ``replicator history`` and the status page's timeline."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import heapq
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
 
+from clusters.fairness import names_in_turns
 from clusters.model import ServiceKey
-from replicator.api.schema.endpoints import RouteTimeline
+from replicator.api.schema.endpoints import RouteChange, RouteChanges, RouteTimeline
 from replicator.controllers.service_planner import ServicePlanner
-from replicator.routing.history import Timeline
+from replicator.routing.history import Change, Timeline
 from replicator.routing.model import Output
 
+MOST_ROWS = 100
+_MOST_READ = 20_000
+"""No further row is begun after this many changes, so that the event loop is not held up."""
+_MOST_NAMES = 5
+_TOGETHER_NS = 2_000_000_000
+"""Equal changes within this time share a row."""
 _WRITTEN = Output.GLOBAL, Output.IMPORT, Output.SLICES
+
+
+class _ServiceChange(NamedTuple):
+    change: Change
+    key: ServiceKey
+
+
+@dataclass(slots=True)
+class _Row:
+    """The latest of some equal changes, and their services."""
+
+    change: Change
+    shadowed: Collection[Output]
+    keys: set[ServiceKey]
 
 
 def timelines_of(planner: ServicePlanner, key: ServiceKey) -> tuple[RouteTimeline, RouteTimeline]:
     """Return a service's past routes, and the past verdicts on its endpoints."""
     history = planner.router.history.of(key)
-    shadowed = () if planner.renderer.writes(key) else _WRITTEN
+    shadowed = _shadowed(planner, key)
     return _document(history.routes, shadowed), _document(history.verdicts, shadowed)
+
+
+def latest_changes(planner: ServicePlanner) -> RouteChanges:
+    """Merge the timelines of all services. A fault that moves many of them takes one row."""
+    timelines = [
+        (key, timeline)
+        for key, history in planner.router.history.changed().items()
+        for timeline in (history.routes, history.verdicts)
+    ]
+    truncated = any(timeline.truncated for _, timeline in timelines)
+    streams = (_newest_first(key, timeline) for key, timeline in timelines)
+    merged = heapq.merge(*streams, key=lambda entry: entry.change.at_ns, reverse=True)
+    rows: list[_Row] = []
+    oldest_rows: dict[object, _Row] = {}
+    for number, (change, key) in enumerate(merged):
+        shadowed = _shadowed(planner, key)
+        kind = change.message, change.output, shadowed
+        row = oldest_rows.get(kind)
+        if row and row.change.at_ns - change.at_ns <= _TOGETHER_NS and key not in row.keys:
+            row.keys.add(key)
+        elif len(rows) < MOST_ROWS and number < _MOST_READ:
+            oldest_rows[kind] = _Row(change, shadowed, {key})
+            rows.append(oldest_rows[kind])
+        else:
+            truncated = True
+            break
+    return {
+        "items": [
+            {
+                **_change(row.change, row.shadowed),
+                "services": names_in_turns(row.keys)[:_MOST_NAMES],
+                "count": len(row.keys),
+            }
+            for row in reversed(rows)
+        ],
+        "truncated": truncated,
+    }
+
+
+def _newest_first(key: ServiceKey, timeline: Timeline) -> Iterator[_ServiceChange]:
+    return (_ServiceChange(change, key) for change in reversed(timeline.changes))
+
+
+def _shadowed(planner: ServicePlanner, key: ServiceKey) -> tuple[Output, ...]:
+    return () if planner.renderer.writes(key) else _WRITTEN
 
 
 def _document(timeline: Timeline, shadowed: Collection[Output]) -> RouteTimeline:
     return {
-        "items": [
-            {
-                "at": str(change.at_ns),
-                "message": change.message,
-                "output": change.output.value if change.output else None,
-                "outcome": change.outcome.value if change.outcome else None,
-                "shadow": change.output in shadowed,
-            }
-            for change in timeline.changes
-        ],
+        "items": [_change(change, shadowed) for change in timeline.changes],
         "since": str(timeline.since_ns) if timeline.since_ns else None,
         "truncated": timeline.truncated,
+    }
+
+
+def _change(change: Change, shadowed: Collection[Output]) -> RouteChange:
+    return {
+        "at": str(change.at_ns),
+        "message": change.message,
+        "output": change.output.value if change.output else None,
+        "outcome": change.outcome.value if change.outcome else None,
+        "shadow": change.output in shadowed,
     }

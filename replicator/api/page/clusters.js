@@ -1,4 +1,4 @@
-// The cluster map and table. Uses the helpers in page.js.
+// The cluster map and table.
 "use strict";
 
 const DENSE = 12; // with more clusters, each gets one line of text below its name
@@ -60,7 +60,7 @@ function layOut(names) {
   svg.parentNode.classList.toggle("unmapped", names.length > MAX_MAPPED);
   for (const name of names) {
     const { x, y, right, down } = map.places.get(name);
-    const node = draw(svg, "g", {});
+    const node = draw(svg, "g", { "data-cluster": name });
     const beside = Math.abs(right) > 0.2;
     const at = { x: x + (beside ? 16 * Math.sign(right) : 0), "text-anchor": beside ? (right > 0 ? "start" : "end") : "middle" };
     const top = beside ? y - 2 + (dense ? 0 : 8 * down) : y + (down < 0 ? (dense ? -32 : -50) : 29);
@@ -71,7 +71,6 @@ function layOut(names) {
     node.flow = draw(flows, "g", { class: "flow" });
     node.flow.shaft = draw(node.flow, "path", {});
     node.flow.head = draw(node.flow, "path", { class: "head" });
-    node.addEventListener("click", () => showCluster(name));
     map.nodes.set(name, node);
   }
 }
@@ -118,7 +117,7 @@ function pathState(path) {
 
 /** Names a fault in a few words, which must fit beside the cluster on the map. */
 function faultName(fault) {
-  if (fault.code !== "zone_unreachable") return STATES[fault.code] ?? fault.code.replaceAll("_", " ");
+  if (fault.code !== "zone_unreachable") return STATES[fault.code] ?? spaced(fault.code);
   const zones = unreachableZones(pathOf(fault.about));
   return `${zones.length === 1 ? `zone ${zones[0]}` : plural(zones.length, "zone")} unreachable`;
 }
@@ -126,7 +125,8 @@ function faultName(fault) {
 /** Summarizes a cluster's fault or freshness, and its drains and weights. */
 function stateOf(row) {
   const fault = faultOf(known.status, row.cluster);
-  const words = [fault ? faultName(fault) : row.self ? "this cluster" : row.state];
+  const freshness = isOutdated() ? `was ${row.state}` : row.state;
+  const words = [fault ? faultName(fault) : row.self ? "this cluster" : freshness];
   const restriction = restrictionOf(row.cluster);
   if (restriction) words.push(restriction);
   return { bad: Boolean(fault), restriction, text: words.join(", ") };
@@ -138,15 +138,14 @@ function urgencyOf(row) {
   return bad ? 3 : restriction ? 2 : row.self ? 1 : 0;
 }
 
-const drainOf = (cluster) => known.decisions.find(
-  (decision) => decision.holds && decision.kind === "drain" && decision.cluster === cluster && !decision.service && decision.setting !== "undrained");
+/** Returns the age of what the page knows about a remote cluster. */
+function lastHeard({ self, staleness_seconds: seconds = null }) {
+  return self || seconds === null ? "–" : age(seconds + secondsSince(known.agent.at));
+}
 
-function showClusters() {
-  const { peers, routing } = known.status;
-  const onlyInSlices = (routing?.paths ?? [])
-    .filter((path) => !known.status.clusters.some((row) => row.cluster === path.cluster))
-    .map((path) => ({ cluster: path.cluster, state: "unknown", services: "–" }));
-  const clusters = [...known.status.clusters, ...onlyInSlices];
+function showClusters(route) {
+  const { peers } = known.status;
+  const clusters = clusterRows();
   const mine = clusters.findIndex((row) => row.self);
   const names = [...clusters.slice(mine), ...clusters.slice(0, Math.max(0, mine))].map((row) => row.cluster);
   if (map.names !== names.join()) layOut(names);
@@ -163,13 +162,14 @@ function showClusters() {
   if (clusters.length > DENSE) clusters.sort((a, b) => urgencyOf(b) - urgencyOf(a));
   clusters.forEach((row, number) => {
     const state = stateOf(row);
-    const routed = trafficOf(row.cluster);
+    const routed = trafficOf(route, row.cluster);
     const peer = peers.find((candidate) => candidate.cluster === row.cluster);
     const lag = row.convergence_ms?.p50;
     const line = body.children[number] ?? body.appendChild(clusterRow());
     line.className = state.bad ? "bad" : state.restriction ? "restricted" : "";
-    const cells = [state.text, trafficText(routed), pathState(pathOf(row.cluster)), row.self ? "–" : age(row.staleness_seconds), trip(peer?.rtt_ms), trip(lag), String(row.services)];
+    const cells = [state.text, trafficText(routed), pathState(pathOf(row.cluster)), lastHeard(row), trip(peer?.rtt_ms), trip(lag), String(row.services)];
     put(line.querySelector("button"), row.cluster);
+    line.querySelector("button").dataset.cluster = row.cluster;
     cells.forEach((text, column) => put(line.children[column + 1], text));
     const node = map.nodes.get(row.cluster);
     node.setAttribute("class", `${line.className} ${row.self ? "self" : ""}`);
@@ -182,7 +182,7 @@ function showClusters() {
 }
 
 function clusterRow() {
-  const button = make("button", { type: "button", onclick: () => showCluster(button.textContent) });
+  const button = make("button", { type: "button" });
   const cells = Array.from({ length: 7 }, () => make("td"));
   return make("tr", {}, make("td", {}, button), ...cells);
 }

@@ -1,58 +1,46 @@
-// Where this cluster's clients of the selected service go. Uses the helpers in page.js.
+// Where this cluster's clients of the selected service go.
 "use strict";
 
+const EXPLAIN_POLL_MS = 1000;
 const MAX_MAP_ZONES = 6;
 const MAX_ZONE_LABEL = 8; // characters
 const EXCLUSIONS = { not_listed: "not listed", zero_weight: "weight 0" }; // by reason
 
-const traffic = { name: "", routes: null, error: "" };
-
-const selectedName = () => {
-  const service = known.rows.get(known.chosen);
-  return service && known.total ? `${service.namespace}/${service.service}` : "";
-};
-
-/** Returns the route on display. A service has one route for each way that clients reach it. */
-const shownRoute = () => traffic.routes?.find((route) => route.output === $("output").value) ?? traffic.routes?.[0];
-
-/** Forgets the previous service's routes if the selection has changed, and fetches the new ones. */
-function followSelection() {
-  if (selectedName() === traffic.name) return;
-  Object.assign(traffic, { name: selectedName(), routes: null, error: "" });
-  showTraffic();
-  clearTimeout(traffic.timer);
-  traffic.timer = setTimeout(pollTraffic, 50); // a held arrow key passes many services
+/** Returns a cluster's explanation of the selected service. */
+function needExplanation(cluster) {
+  if (!view.service) return NO_ANSWER;
+  const [namespace, ...name] = view.service.split("/");
+  return needOf(cluster, `explain?${new URLSearchParams({ namespace, service: name.join("/") })}`, { every: EXPLAIN_POLL_MS });
 }
 
-async function pollTraffic() {
-  const { name } = traffic;
-  if (!name) return;
-  const [namespace, service] = name.split("/");
-  const result = await request(`explain?${new URLSearchParams({ namespace, service })}`).then(
-    (data) => ({ routes: data.routes ?? [], error: "" }),
-    (error) => ({ routes: null, error: error.message }));
-  if (name !== traffic.name) return;
-  Object.assign(traffic, result);
-  showTraffic();
-}
+const isFailing = (route) => route.fault || route.outcome === "no_endpoints";
 
-/** Returns a cluster's part of the shown route: its state, a short label, a cause and its zones. */
-function trafficOf(cluster) {
-  const route = shownRoute();
+/**
+ * Returns a cluster's part of a route: its state, a short label, a cause and its zones.
+ * The state only chooses a style. A fallback is a standby that clients turn to by themselves.
+ */
+function trafficOf(route, cluster) {
   const part = route?.clusters.find((candidate) => candidate.cluster === cluster);
-  if (!part) return { state: "", text: route ? "no endpoints" : "", zones: [], message: "" };
+  const idle = route?.outcome === "no_endpoints" ? "failing" : "standby";
+  if (!part) return { state: route ? idle : "", text: route ? "no endpoints" : "", zones: [], message: "" };
   const state = part.fallback && part.state !== "active" ? "fallback" : part.state;
-  const reason = EXCLUSIONS[part.reason] ?? part.reason.replaceAll("_", " ");
-  const shown = { state, text: state, zones: part.zones, message: part.message };
+  const reason = EXCLUSIONS[part.reason] ?? spaced(part.reason);
+  const shown = { state, text: part.state, zones: part.zones, message: part.message };
+  if (part.reason === "writer") return { ...shown, text: `${part.state} (writer)` };
+  if (part.reason === "not_writer") return { ...shown, state: idle, text: "not the writer", zones: [] };
   if (state === "excluded") return { ...shown, cause: reason };
-  if (state === "standby" && part.reason !== "not_needed") return { ...shown, text: part.ready ? "unusable" : "none ready", zones: [] };
+  if (state === "standby" && part.reason !== "not_needed") return { ...shown, state: idle, text: part.ready ? "unusable" : "none ready", zones: [] };
   const lastResort = state === "active" && route.outcome === "last_resort" && route.causes[cluster] === part.reason;
   return lastResort ? { ...shown, text: "last resort", cause: reason } : shown;
 }
 
+/** Returns the word that `explain` has for a state. */
+const stateName = (state) => (state === "fallback" ? "standby" : state);
+
 /** Describes a cluster's traffic for the table, naming the zones that differ from the cluster. */
 function trafficText({ state, text, cause, zones }) {
-  return [cause ? `${text}: ${cause}` : text || "–", ...zones.filter((zone) => zone.state !== state).map((zone) => `${zone.zone} ${zone.state}`)].join("; ");
+  const differing = zones.filter((zone) => stateName(zone.state) !== stateName(state));
+  return [cause ? `${text}: ${cause}` : text || "–", ...differing.map((zone) => `${zone.zone} ${stateName(zone.state)}`)].join("; ");
 }
 
 /** Shortens zone names to the part that differs, such as a, b and c. */
@@ -65,7 +53,7 @@ function zoneLabels(names) {
 
 /** Writes a cluster's state and zones into a text element of the map. */
 function drawTrafficLabel(label, { state, text, zones, message }) {
-  const key = JSON.stringify([text, zones, message]);
+  const key = JSON.stringify([state, text, zones, message]);
   if (label.dataset.key === key) return; // redrawing would close a tooltip
   label.dataset.key = key;
   label.replaceChildren();
@@ -74,7 +62,7 @@ function drawTrafficLabel(label, { state, text, zones, message }) {
   const labels = zoneLabels(zones.map((zone) => zone.zone));
   zones.slice(0, MAX_MAP_ZONES).forEach((entry, number) => {
     const zone = draw(label, "tspan", { class: `zone ${entry.state}`, dx: 5 }, labels[number]);
-    draw(zone, "title", {}, `Zone ${entry.zone}: ${entry.state}`);
+    draw(zone, "title", {}, `Zone ${entry.zone}: ${stateName(entry.state)}`);
   });
   if (zones.length > MAX_MAP_ZONES) draw(label, "tspan", { dx: 5 }, `+${zones.length - MAX_MAP_ZONES}`);
 }
@@ -92,21 +80,24 @@ function drawFlow(flow, cluster, state) {
   flow.head.setAttribute("d", `M${point(14, 0)} L${point(30, 8)} L${point(30, -8)} Z`);
 }
 
+function routeText(route, { data, error }) {
+  if (route) return sentence(route.message);
+  if (isStandby()) return "Only the leader knows the routes.";
+  if (!view.service) return "Select a service to see where its traffic goes.";
+  if (data) return "No cluster has endpoints for this service.";
+  return error ? `Could not read the route: ${error}` : "Loading …";
+}
+
 function showTraffic() {
-  const route = shownRoute(), routes = traffic.routes ?? [], outputs = $("output");
-  let text = "Select a service to see where its traffic goes.";
-  if (route) text = sentence(route.message);
-  else if (traffic.error) text = `Could not read the route: ${traffic.error}`;
-  else if (traffic.name) text = traffic.routes ? "No cluster has endpoints for this service." : "Loading …";
-  put($("traffic-title"), traffic.name ? `Traffic for ${traffic.name}` : "Traffic");
-  put($("route"), text);
-  $("route").className = route?.fault || traffic.error ? "bad" : "";
-  $("explain").hidden = !traffic.name;
-  outputs.hidden = routes.length < 2;
-  const key = routes.map((candidate) => candidate.title).join();
-  if (routes.length && outputs.dataset.key !== key) {
-    outputs.dataset.key = key;
-    outputs.replaceChildren(...routes.map((candidate) => make("option", { value: candidate.output, selected: candidate === route }, candidate.title)));
-  }
-  if (known.status && !known.failed) showClusters();
+  const answer = needExplanation(localCluster());
+  const routes = answer.data?.routes ?? []; // one for each way that clients reach the service
+  const route = routes.find((candidate) => candidate.output === view.output) ?? routes[0];
+  put($("traffic-title"), view.service ? `Traffic for ${view.service}` : "Traffic");
+  put($("route"), routeText(route, answer));
+  $("route").className = (route ? isFailing(route) : answer.error) ? "bad" : "";
+  $("explain").hidden = !view.service || !isLeading();
+  $("output").hidden = routes.length < 2;
+  offer($("output"), routes.map((candidate) => [candidate.output, candidate.title]), route?.output ?? "");
+  if (known.status) showClusters(route);
+  showAge($("traffic"), [answer, known.history]);
 }

@@ -1,4 +1,4 @@
-"""The JSON of ``/v1/services``, ``/v1/changes``, ``/v1/endpoint-history`` and ``/v1/watch``."""
+"""The JSON of ``/v1/services``, ``/v1/changes``, ``/v1/watch`` and the histories."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any, Literal, NotRequired
 
 from typing_extensions import TypedDict
 
-from replicator.api.schema.common import Rows
+from replicator.api.schema.common import Page, Rows
 from replicator.api.schema.decisions import FormerDecision
 from replicator.formats.items import EndpointItem
 from replicator.formats.status import HeadRow
@@ -55,6 +55,20 @@ class RouteTimeline(Rows[RouteChange]):
     truncated: bool
 
 
+class SharedRouteChange(RouteChange):
+    """The same change to ``count`` services at about the same time, of which some are named."""
+
+    services: list[str]
+    count: int
+
+
+class RouteChanges(Rows[SharedRouteChange]):
+    """The latest changes of all services, oldest first."""
+
+    truncated: bool
+    """Whether earlier changes are left out. Otherwise the list begins when this agent took over."""
+
+
 class EndpointHistory(Rows[PastChange]):
     """The changes that arrived after ``since``, oldest first."""
 
@@ -79,12 +93,32 @@ class Offer(TypedDict):
     ready: int
 
 
+class Destination(TypedDict):
+    """Where this cluster's clients of a service go. Of several routes, this is the worst."""
+
+    outcome: str
+    active: list[str]
+    fault: bool
+    writer: str | None
+    """The cluster of the single writer; empty if that is unknown, and null if there is none."""
+    several_writers: bool
+
+
 class ServiceRow(TypedDict):
     """A service and the clusters that export it."""
 
     namespace: str
     service: str
     clusters: list[Offer]
+    route: NotRequired[Destination | None]
+    """Null if no client in this cluster follows a route of the service."""
+
+
+class ServicePage(Page[ServiceRow]):
+    """A page of services."""
+
+    affected: NotRequired[int]
+    """The number of services, searched for or not, with an abnormal route or several writers."""
 
 
 class StatedChange(TypedDict):

@@ -14,6 +14,7 @@ import aiohttp
 from replicator.api.server import OperatorServer
 
 ROOT = Path(__file__).parents[3]
+PAGE = ROOT / "replicator/api/page"
 POLICY = {
     "default-src 'none'",
     "script-src 'self'",
@@ -63,9 +64,7 @@ async def test_the_page_has_a_strict_csp_and_loads_only_its_own_assets(
         async with http.get(f"http://{operator.address}{path}") as answer:
             assert answer.status == 200
             types[path] = answer.content_type
-    scripts = dict.fromkeys(
-        ("/page.js", "/clusters.js", "/details.js", "/traffic.js"), "text/javascript"
-    )
+    scripts = {f"/{file.name}": "text/javascript" for file in PAGE.glob("*.js")}
     assert types == {"/page.css": "text/css", **scripts}
 
 
@@ -86,4 +85,4 @@ def test_the_page_is_in_the_wheel(tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-c", build], cwd=source, check=True, capture_output=True)
     (wheel,) = tmp_path.glob("*.whl")
     files = {Path(name).name for name in zipfile.ZipFile(wheel).namelist() if "/api/page/" in name}
-    assert files == {"index.html", "page.css", "page.js", "clusters.js", "details.js", "traffic.js"}
+    assert files == {file.name for file in PAGE.iterdir()}

@@ -35,7 +35,7 @@ async def test_each_route_returns_its_view_unchanged(
         "/v1/status": with_findings(views.status()),
         "/v1/peers": {"items": views.peers()},
         "/v1/clusters": {"items": views.clusters()},
-        "/v1/services": {"items": views.service_rows, "total": 1},
+        "/v1/services": {"items": views.service_rows, "total": 1, "affected": 0},
         "/v1/endpoints": {"items": []},
         "/v1/snapshot": views.snapshot_document,
         "/v1/config": views.config_document,
@@ -51,7 +51,7 @@ async def test_services_can_be_searched_and_paginated(
         {"namespace": "shop", "service": name, "clusters": []} for name in ("cart", "card", "pay")
     ]
     path = "/v1/services?search=shop/car&first=1&most=1"
-    expected = {"items": views.service_rows[1:2], "total": 2}
+    expected = {"items": views.service_rows[1:2], "total": 2, "affected": 0}
     assert await get_json(http, operator, path) == (200, expected)
 
 

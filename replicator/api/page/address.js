@@ -1,0 +1,34 @@
+// What the reader has chosen to see. It is kept in the address, for Back, reloads and links.
+"use strict";
+
+const view = {
+  search: "",
+  affected: "", // "1" lists only the affected services
+  service: "", // NAMESPACE/NAME; if empty, the list selects its best match
+  output: "", // which of the service's routes the map shows
+  explain: "", // the service's panel is open, as seen in this cluster
+  cluster: "", // this cluster's panel is open
+};
+
+function readAddress() {
+  const query = new URLSearchParams(location.search);
+  for (const key of Object.keys(view)) view[key] = query.get(key) ?? "";
+}
+
+function addressOfView() {
+  const query = new URLSearchParams(Object.entries(view).filter(([, value]) => value));
+  return `/${query.size ? "?" : ""}${query.toString().replaceAll("%2F", "/")}`;
+}
+
+/** Changes the view without a step for Back, as typing and the arrow keys do. */
+function adjustView(changes) {
+  Object.assign(view, changes);
+  history.replaceState(null, "", addressOfView());
+}
+
+/** Goes to another view, from which Back returns. */
+function visit(changes) {
+  if (Object.entries(changes).every(([key, value]) => view[key] === value)) return;
+  Object.assign(view, changes);
+  history.pushState(null, "", addressOfView());
+}

@@ -1,0 +1,20 @@
+// Says in each view how old its data is.
+"use strict";
+
+/** Says for how long this agent has been silent, or returns an empty string if it answers. */
+function silence() {
+  if (!isUnanswered(known.agent)) return "";
+  return `This agent has not responded for ${age(secondsSince(known.agent.awaitedSince))}.`;
+}
+
+/** Dates a view by the oldest answer that it shows, and dims it if any of them is old. */
+function showAge(container, shown) {
+  const old = shown.filter(isOld);
+  const isOldView = isOutdated() || old.length > 0;
+  const dated = [known.agent, ...(isOldView && !isOutdated() ? old : shown)];
+  const at = Math.min(...dated.map((answer) => (answer.data || answer === known.agent ? answer.at : 0)).filter(Boolean));
+  let text = known.status ? `Updated ${moment(at)}` : silence();
+  if (isOldView) text = `Outdated: this is the state of ${moment(at)}, ${age(secondsSince(at))} ago. ${silence()}`;
+  container.classList.toggle("old", isOldView);
+  put(container.querySelector(".age"), text);
+}

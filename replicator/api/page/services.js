@@ -1,0 +1,129 @@
+// The list of services and its selection. Only the rows near the visible ones exist.
+"use strict";
+
+const SERVICES_POLL_MS = 1000;
+const ROW_HEIGHT = 50; // in pixels, for the rows that do not exist; a long name makes its own row taller
+const RENDERED_ROWS = 80;
+const OVERSCAN = 20; // the least number of rows above the visible ones
+const FETCHED_ROWS = 100; // in one request
+
+const list = {
+  filter: "", // the search and the checkbox that `total` belongs to
+  total: 0,
+  affected: 0,
+  rows: new Map(), // index -> service, for the fetched ones
+  target: null, // the index to select once its row has been fetched
+  revealed: "", // the selected service that the list has scrolled to
+};
+
+const selectedIndex = () => [...list.rows].find(([, service]) => nameOf(service) === view.service)?.[0];
+
+/** Returns the index of the first rendered row. */
+function firstRendered() {
+  const above = Math.floor($("services").scrollTop / ROW_HEIGHT / OVERSCAN - 1) * OVERSCAN;
+  return Math.max(0, Math.min(above, list.total - RENDERED_ROWS));
+}
+
+/** Fills `list` with the services from an index on, and returns the answers that have them. */
+function readServices(start) {
+  const firsts = new Set([start, start + RENDERED_ROWS - 1].map((index) => index - (index % FETCHED_ROWS)));
+  list.rows.clear();
+  return [...firsts].map((first) => {
+    const query = new URLSearchParams({ search: view.search, affected: view.affected ? 1 : 0, first, most: FETCHED_ROWS });
+    const answer = needOf(localCluster(), `services?${query}`, { every: SERVICES_POLL_MS });
+    if (!answer.data) return answer;
+    list.total = answer.data.total;
+    list.affected = answer.data.affected;
+    answer.data.items.forEach((service, number) => list.rows.set(first + number, service));
+    return answer;
+  });
+}
+
+/** Turns a position, or the lack of a selection, into a name, which later changes cannot move. */
+function resolveSelection() {
+  if (list.rows.has(list.target)) {
+    adjustView({ service: nameOf(list.rows.get(list.target)) });
+    list.target = null;
+  } else if (!view.service && list.rows.size) {
+    const names = [...list.rows.values()].map(nameOf);
+    adjustView({ service: names.find((name) => name === view.search.trim().toLowerCase()) ?? names[0] });
+  }
+}
+
+/** Scrolls the list, but not the page, to a newly selected row. */
+function revealSelection(row) {
+  if (list.revealed === view.service || !row) return;
+  list.revealed = view.service;
+  const box = $("services"), outer = box.getBoundingClientRect(), inner = row.getBoundingClientRect();
+  box.scrollTop += Math.min(inner.top - outer.top, Math.max(0, inner.bottom - outer.bottom));
+}
+
+function countText(answer) {
+  if (isStandby()) return "Only the leader knows the services.";
+  if (!answer.data) return answer.error ? `Could not list the services: ${answer.error}` : "Loading …";
+  return `${plural(list.total, view.affected ? "affected service" : "service")}${view.search ? " found" : ""}`;
+}
+
+function showServices() {
+  const box = $("services"), filter = JSON.stringify([view.search, view.affected, isLeading()]);
+  if (filter !== list.filter) {
+    Object.assign(list, { filter, total: 0, target: null, revealed: "" });
+    box.scrollTop = 0;
+  }
+  const start = firstRendered();
+  const shown = readServices(start);
+  resolveSelection();
+  const count = Math.max(0, Math.min(RENDERED_ROWS, list.total - start));
+  $("rows").style.paddingBlock = `${start * ROW_HEIGHT}px ${Math.max(0, list.total - start - count) * ROW_HEIGHT}px`;
+  patch($("rows"), Array.from({ length: count }, (_, number) => serviceRow(list.rows.get(start + number), start + number, list.total)));
+  const selected = selectedIndex(), row = $(`service-${selected}`);
+  if (selected !== undefined && !row && list.revealed !== view.service) box.scrollTop = selected * ROW_HEIGHT;
+  revealSelection(row);
+  box.setAttribute("aria-activedescendant", row?.id ?? "");
+  if ($("search").value !== view.search) $("search").value = view.search;
+  $("affected").checked = Boolean(view.affected);
+  put($("found"), countText(shown[0]));
+  put($("list-affected"), `List ${plural(list.affected, "affected service")}`);
+  $("list-affected").hidden = !list.affected || !isLeading() || isOutdated();
+  showAge($("service-list"), shown);
+}
+
+function selectIndex(index) {
+  if (!list.total) return;
+  list.target = Math.max(0, Math.min(index, list.total - 1));
+  if (!$(`service-${list.target}`)) $("services").scrollTop = list.target * ROW_HEIGHT;
+}
+
+/** Opens the selected service's panel. During a search, that waits for the search's result. */
+const explainSelected = () => visit({ explain: localCluster(), cluster: "" });
+
+function pressedInList(event) {
+  const box = $("services"), page = Math.floor(box.clientHeight / ROW_HEIGHT);
+  const moves = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page };
+  const from = list.target ?? selectedIndex();
+  if (event.key in moves) selectIndex(from === undefined ? Math.ceil(box.scrollTop / ROW_HEIGHT) : from + moves[event.key]);
+  else if (event.key === "Enter") explainSelected();
+  else if (event.currentTarget === box && event.key === "Home") selectIndex(0);
+  else if (event.currentTarget === box && event.key === "End") selectIndex(list.total);
+  else return;
+  event.preventDefault();
+}
+
+function clickedInList(event) {
+  const name = event.target.closest("[role=option]")?.dataset.name;
+  if (!name) return;
+  list.target = null;
+  visit({ service: name });
+  const isBelowTraffic = $("service-list").offsetTop > $("traffic").offsetTop;
+  if (isBelowTraffic) $("traffic").scrollIntoView();
+}
+
+function searched() {
+  const change = view.search ? adjustView : visit; // Back returns to before the search
+  change({ search: $("search").value, service: "" });
+}
+
+function listAffected() {
+  visit({ affected: "1", search: "", service: "" });
+  $("service-list").scrollIntoView({ block: "nearest" });
+}
