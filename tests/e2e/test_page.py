@@ -51,7 +51,7 @@ async def test_the_status_page_shows_changes_and_a_partition_without_a_reload(
 
         await tab.value("document.getElementById('search').focus()")
         await tab.type("shop/")
-        await tab.until("document.querySelector('[role=option]').textContent.startsWith('shop/')")
+        await tab.until("document.querySelector('[role=option]')?.textContent.startsWith('shop/')")
         await tab.press("ArrowDown", 40)
         await tab.press("Enter", 13, "\r")
         told = "document.querySelector('#detail[open] details p')?.textContent"

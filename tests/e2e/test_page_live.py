@@ -114,6 +114,14 @@ async def test_an_open_explanation_follows_the_route_and_an_outage_is_red(demo, 
     await shows(tab, "#detail-body h3", f"go to {HOME}")
 
 
+async def test_a_service_whose_pods_are_all_deleted_is_red(demo, tab):
+    deploy(demo, {"orders": demo.regions})
+    await shows(tab, row("shop/orders"), "9 of 9 ready")
+    deploy(demo, {"orders": []})
+    await shows(tab, row("shop/orders") + ".bad", "No endpoint for clients")
+    await shows(tab, "#verdict.bad", "shop/orders", 15)
+
+
 async def test_the_offered_drain_works_and_its_end_is_shown(demo, tab):
     await tab.send("Emulation.setTimezoneOverride", timezoneId="America/Los_Angeles")
     await click(tab, f"#clusters [data-cluster={OREGON}]")

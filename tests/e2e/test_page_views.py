@@ -212,3 +212,26 @@ async def test_on_a_phone_a_tap_shows_its_result_and_a_long_name_grows_one_row(t
         await shows(tab, SELECTED, names[-1])
         await tab.value("$('services').scrollIntoView()")
         assert await is_on_screen(tab, SELECTED)
+
+
+async def test_scrolling_skips_no_row_of_a_long_list_with_tall_rows(tmp_path):
+    views = Shop(*(f"{'a' * 63}/{'b' * 50}-{number:03}" for number in range(130)))
+    scroll = """(async () => {
+        const box = $('services'), seen = new Set();
+        for (let top = 0; top < box.scrollHeight; top += 100) {
+            box.scrollTop = top;
+            render();
+            while ($('rows').querySelector('[data-name=""]')) {
+                await new Promise((go) => setTimeout(go, 50));
+            }
+            const frame = box.getBoundingClientRect();
+            for (const row of $('rows').children) {
+                const {top, bottom} = row.getBoundingClientRect();
+                if (top >= frame.top && bottom <= frame.bottom + 2) seen.add(row.id);
+            }
+        }
+        return seen.size;
+    })()"""
+    async with page_of(views, tmp_path) as (tab, _):
+        await shows(tab, "#found", "130 services")
+        assert await tab.value(scroll) == 130

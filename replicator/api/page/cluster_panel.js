@@ -21,7 +21,7 @@ function reportsAbout(name) {
     groups.set(finding.key, [...(groups.get(finding.key) ?? []), finding]);
   }
   return [...groups.values()].flatMap((group) => {
-    const lines = group.map((finding) => make("p", { className: finding.exit_status ? "bad" : "" }, `In ${finding.by}: ${finding.message}${finding.cure ? `; ${finding.cure}` : ""}.`));
+    const lines = group.map((finding) => paragraph(`In ${finding.by}: ${finding.message}${finding.cure ? `; ${finding.cure}` : ""}.`));
     if (lines.length <= MAX_NAMES) return lines;
     return [lines[0], make("details", { "data-key": group[0].key }, make("summary", {}, plural(lines.length - 1, "similar report")), ...lines.slice(1))];
   });

@@ -9,10 +9,8 @@ function silence() {
 
 /** Dates a view by the oldest answer that it shows, and dims it if any of them is old. */
 function showAge(container, shown) {
-  const old = shown.filter(isOld);
-  const isOldView = isOutdated() || old.length > 0;
-  const dated = [known.agent, ...(isOldView && !isOutdated() ? old : shown)];
-  const at = Math.min(...dated.map((answer) => (answer.data || answer === known.agent ? answer.at : 0)).filter(Boolean));
+  const isOldView = isOutdated() || shown.some(isOld);
+  const at = Math.min(known.agent.at, ...shown.filter((answer) => answer.data).map((answer) => answer.at));
   let text = known.status ? `Updated ${moment(at)}` : silence();
   if (isOldView) text = `Outdated: this is the state of ${moment(at)}, ${age(secondsSince(at))} ago. ${silence()}`;
   container.classList.toggle("old", isOldView);

@@ -4,7 +4,7 @@
 const SERVICES_POLL_MS = 1000;
 const ROW_HEIGHT = 50; // in pixels, for the rows that do not exist; a long name makes its own row taller
 const RENDERED_ROWS = 80;
-const OVERSCAN = 20; // the least number of rows above the visible ones
+const OVERSCAN = 20; // rendered rows above the visible ones
 const FETCHED_ROWS = 100; // in one request
 
 const list = {
@@ -20,7 +20,7 @@ const selectedIndex = () => [...list.rows].find(([, service]) => nameOf(service)
 
 /** Returns the index of the first rendered row. */
 function firstRendered() {
-  const above = Math.floor($("services").scrollTop / ROW_HEIGHT / OVERSCAN - 1) * OVERSCAN;
+  const above = Math.floor($("services").scrollTop / ROW_HEIGHT) - OVERSCAN;
   return Math.max(0, Math.min(above, list.total - RENDERED_ROWS));
 }
 
