@@ -7,6 +7,7 @@ delay       replication latency, CPU and bytes, compared with etcd and Serf
 sustained   sustained throughput, compared with etcd
 clustersets failover, CPU and memory with 3, 12 and 30 busy clusters (needs nft)
 scale       an empty agent joins ten clusters with up to 1,000,000 endpoints
+interfaces  CPU time and memory of each command and route; see REPLICATOR_BENCH_BASELINE
 xds         latency of an endpoint change to 200 xDS streams
 kubernetes  latency, CPU and memory between two real API servers
 rollout     other services' latency and failovers during the rollout of a large service
@@ -44,6 +45,7 @@ from bench import (
     xds,
 )
 from bench.clustersets import runs as clustersets
+from bench.interfaces import runs as interfaces
 from bench.network import namespaces
 from bench.results import RECORDED, Results
 from bench.targets import CLUSTER_COUNTS, ROLLOUT_RUNS, SCALE_SIZES, SLICE_SIZES
@@ -70,6 +72,7 @@ _ROWS: dict[str, Callable[[Run], dict[str, Any]]] = {
     "sustained": lambda _: asyncio.run(sustained.measure(20.0, _SEED)),
     "clustersets": lambda run: clustersets.measure(CLUSTER_COUNTS[: 1 if run.quick else None]),
     "scale": lambda run: scale.measure(SCALE_SIZES[: 2 if run.quick else None]),
+    "interfaces": lambda run: interfaces.measure(_SEED, quick=run.quick),
     "xds": lambda _: asyncio.run(xds.measure(200, 200)),
     "kubernetes": lambda _: kubernetes.measure(_SEED),
     "rollout": lambda run: kubernetes.measure_rollout(1 if run.quick else ROLLOUT_RUNS),

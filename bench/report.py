@@ -7,6 +7,7 @@ from itertools import permutations
 
 from bench import plots
 from bench.clustersets import LIMIT_SECONDS
+from bench.interfaces import report as interfaces
 from bench.render import Cell, number, with_unit
 from bench.results import Run, Runs
 from bench.sightings import spread
@@ -94,6 +95,9 @@ def _systems(run: Run) -> Iterator[Cell]:
 def cells(runs: Runs) -> Iterator[Cell]:
     """Yield the figures of each part, in a table with the part's name."""
     for part, [run] in runs.items():
+        if part == interfaces.TABLE:
+            yield from interfaces.cells(run)
+            continue
         yield from _figures(part, run)
         if part == "delay":
             yield Cell(part, "Network emulation", _NETWORKS[run["network"]], [run])

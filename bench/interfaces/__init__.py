@@ -1,0 +1,1 @@
+"""CPU time and peak memory of every command and HTTP route."""
