@@ -29,6 +29,7 @@ metadata:
   namespace: pg
   annotations:
     replicator.dev/global: "true"
+    replicator.dev/single-writer: "true"
 spec:
   selector: {app: postgres}
   ports:

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.kube.build import locked
+from testbed.kube.build import conda_install, locked
 
 from .programs import run
 
@@ -40,6 +40,8 @@ class Contents:
     packages: Sequence[str]
     wheels: Sequence[str] = ()
     """Requirements from PyPI, for the image's ``python3``."""
+    conda: Sequence[tuple[str, str]] = ()
+    """Programs from conda-forge, each as ``NAME=VERSION`` of its package and its own name."""
 
 
 DEFAULT = Contents(NAMES, PACKAGES)
@@ -60,6 +62,8 @@ def ensure(folder: Path, contents: Contents = DEFAULT) -> Path:
         run([*isolated, "debootstrap", *options, SUITE, str(root)], folder)
         if contents.wheels:
             _install_wheels(contents.wheels, root)
+        for package, program in contents.conda:
+            _install_from_conda(package, program, root)
         for unused in UNUSED:
             shutil.rmtree(root / unused, ignore_errors=True)
         layer = folder / "layer.tar"
@@ -79,8 +83,18 @@ def _install_wheels(wheels: Sequence[str], root: Path) -> None:
     run([sys.executable, "-m", "pip", "install", *options, *wheels], root)
 
 
+def _install_from_conda(package: str, program: str, root: Path) -> None:
+    """Copy a program and its package's libraries, which it finds relative to its own path."""
+    source, prefix = conda_install(package).parent, Path("opt", package.partition("=")[0])
+    (root / prefix / "bin").mkdir(parents=True, exist_ok=True)
+    shutil.copy(source / "bin" / program, root / prefix / "bin")
+    if not (root / prefix / "lib").exists():
+        shutil.copytree(source / "lib", root / prefix / "lib", symlinks=True)
+    (root / "usr/bin" / program).symlink_to("/" / prefix / "bin" / program)
+
+
 def _fingerprint(contents: Contents) -> str:
-    text = json.dumps([SUITE, contents.packages, contents.names, *contents.wheels])
+    text = json.dumps([SUITE, contents.packages, contents.names, *contents.wheels, *contents.conda])
     return hashlib.sha256(text.encode()).hexdigest()[:12]
 
 

@@ -11,7 +11,8 @@ from testbed.install.clusters import IMAGE, image_archive, in_parallel
 from testbed.waiting import wait_for
 from tests.compat.releases import COMMITS
 
-WITHOUT_AUTO_FALLBACK = {COMMITS[version] for version in ("1.0", "1.1", "1.2", "1.3")}
+WITHOUT_FALLBACK = {COMMITS["1.0"], COMMITS["1.1"]}
+WITHOUT_AUTO_FALLBACK = {COMMITS["1.2"], COMMITS["1.3"]}
 OURS = "--selector=endpointslice.kubernetes.io/managed-by=crdt-replicator"
 CRDS = "serviceexports.multicluster.x-k8s.io", "serviceimports.multicluster.x-k8s.io"
 
@@ -23,13 +24,13 @@ class Release(NamedTuple):
     source: Path
 
     def values(self, cluster):
-        """Return the values of ``init`` without the settings that earlier releases lack."""
+        """Return the values of ``init`` for this release, in which fallback is off unless set."""
         values = yaml.safe_load(cluster.values.read_text(encoding="utf-8"))
-        if self.commit in WITHOUT_AUTO_FALLBACK:
-            values["config"].setdefault("target", {})["fallback"] = True
-        if self.commit in {COMMITS["1.0"], COMMITS["1.1"]}:
-            values["config"]["target"].pop("fallback")
+        if self.commit in WITHOUT_FALLBACK:
             values["config"].get("source", {}).pop("advertise", None)
+        else:
+            fallback = True if self.commit in WITHOUT_AUTO_FALLBACK else "auto"
+            values["config"]["target"] = {"fallback": fallback}
         path = self.source.with_name(f"{cluster.name}.yaml")
         path.write_text(yaml.safe_dump(values), encoding="utf-8")
         return path

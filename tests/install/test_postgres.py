@@ -100,7 +100,7 @@ def test_writes_resume_when_the_primarys_region_goes_dark_and_it_returns_as_a_re
             assert settled_primary(east) != "north"
 
 
-def test_a_demoted_primary_without_agents_gets_connections_until_it_is_drained(east, west, north):
+def test_clients_leave_a_demoted_primary_whose_agents_are_down(east, west, north):
     old, new = address_of(north), address_of(west)
     switch_over(east, "north")
     wait_for(lambda: servers_reached(east) == {old}, "clients to reach north", RECOVERY)
@@ -108,6 +108,4 @@ def test_a_demoted_primary_without_agents_gets_connections_until_it_is_drained(e
         switch_over(east, "west")
         assert settled_primary(east) == "west"
         north.kubectl(SCOPE, "wait", "pod/postgres-0", "--for=condition=Ready=false")
-        wait_for(lambda: servers_reached(east) == {old, new}, "both to be in use", RECOVERY)
-        with outages.drained(east, "north"):
-            wait_for(lambda: servers_reached(east) == {new}, "clients to reach only west")
+        wait_for(lambda: servers_reached(east) == {new}, "clients to reach only west")

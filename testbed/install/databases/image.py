@@ -9,6 +9,7 @@ from testbed.kube import build
 from testbed.nodes import image
 
 NAME = "testbed.local/databases:1"
+_VALKEY, _MONGODB = "valkey-server=9.1.0", "mongodb=8.3.7"
 CONTENTS = image.Contents(
     names=(NAME,),
     packages=(
@@ -19,8 +20,10 @@ CONTENTS = image.Contents(
         "postgresql-15",
         "patroni",
         "python3-etcd",
+        "python3-redis",
     ),
-    wheels=("grpcio==1.86.1", "nats-py==2.17.0", "typing-extensions>=4.12"),
+    wheels=("grpcio==1.86.1", "nats-py==2.17.0", "pymongo==4.20.0", "typing-extensions>=4.12"),
+    conda=((_VALKEY, "valkey-server"), (_VALKEY, "valkey-cli"), (_MONGODB, "mongod")),
 )
 
 

@@ -97,6 +97,16 @@ NATS = Database("nats", "Run NATS", "queue", "nats-{}", "nats-{}-0.nats.queue.sv
 POSTGRES = Database(
     "postgres", "Run PostgreSQL", "pg", "postgres", "postgres-0.{}.postgres.pg.svc.clusterset.local"
 )
+VALKEY = Database(
+    "valkey", "Run Valkey", "cache", "valkey", "valkey-0.{}.valkey.cache.svc.clusterset.local"
+)
+MONGO = Database(
+    "mongo",
+    "Run a MongoDB",
+    "documents",
+    "mongo",
+    "mongo-0.{}.mongo.documents.svc.clusterset.local",
+)
 
 _WILDCARDS = "db.svc.cluster.local", *(name.partition(".")[2] for name in ETCD.members)
 WILDCARD_ETCD = replace(
@@ -112,7 +122,8 @@ def follow_guide(heading: str, cluster: Cluster, directory: Path, *variables: st
     script = "".join(re.findall(r"^```sh\n(.*?)^```", section, re.DOTALL | re.MULTILINE))
     if not (examples := directory / "examples").exists():
         examples.symlink_to(ROOT / "examples")
-    images = (f"{name}_IMAGE={image.NAME}" for name in ("ETCD", "NATS", "POSTGRES"))
+    databases = ETCD, NATS, POSTGRES, VALKEY, MONGO
+    images = (f"{database.name.upper()}_IMAGE={image.NAME}" for database in databases)
     command = ["env", f"KUBECONFIG={cluster.kubeconfig}", *images, *variables]
     done = subprocess.run(
         [*command, "bash", "-euc", script],

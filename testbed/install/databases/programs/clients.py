@@ -11,16 +11,27 @@ import socket
 import sys
 import threading
 import time
+import uuid
 from collections.abc import Awaitable, Callable
 from functools import partial
 
 import grpc
 import nats
 import psycopg2
+import pymongo
+import redis
 
 Request = Callable[[], Awaitable[str]]
 PAUSE, TIMEOUT = 0.2, 2
-FAILURES = OSError, TimeoutError, nats.errors.Error, grpc.RpcError, psycopg2.Error
+FAILURES = (
+    OSError,
+    TimeoutError,
+    nats.errors.Error,
+    grpc.RpcError,
+    psycopg2.Error,
+    pymongo.errors.PyMongoError,
+    redis.RedisError,
+)
 KEEPALIVE = {"grpc.keepalive_time_ms": 10_000, "grpc.keepalive_timeout_ms": 5_000}
 
 
@@ -109,6 +120,31 @@ async def write_to_postgres(host: str, password: str) -> None:
     await repeat(request)
 
 
+async def write_to_valkey(host: str, *, keeps_connection: bool) -> None:
+    """Reply with the order that was added. The library keeps a connection that is read-only."""
+    client = redis.Redis(host, socket_timeout=TIMEOUT, socket_connect_timeout=TIMEOUT)
+
+    async def request() -> str:
+        if not keeps_connection:
+            client.connection_pool.disconnect()
+        order = uuid.uuid4().hex
+        client.sadd("orders", order)
+        return order
+
+    await repeat(request)
+
+
+async def write_to_mongo(*hosts: str) -> None:
+    """Write with the defaults, by which a majority acknowledges, and with a timeout."""
+    client = pymongo.MongoClient(hosts, replicaSet="main", timeoutMS=5000 * TIMEOUT)
+
+    async def request() -> str:
+        client.shop.orders.insert_one({})
+        return "written"
+
+    await repeat(request)
+
+
 def _channel(host: str, options: dict[str, int]) -> grpc.aio.Channel:
     own = {"grpc.lb_policy_name": "round_robin", "grpc.use_local_subchannel_pool": 1}
     return grpc.aio.insecure_channel(f"dns:///{host}:8082", list((own | options).items()))
@@ -136,6 +172,9 @@ KINDS = {
     "etcd": write_to_etcd,
     "nats": write_to_nats,
     "postgres": write_to_postgres,
+    "valkey": partial(write_to_valkey, keeps_connection=True),
+    "valkey-new": partial(write_to_valkey, keeps_connection=False),
+    "mongo": write_to_mongo,
     "grpc-keepalive": partial(call_on_open_channel, KEEPALIVE),
     "grpc-new": call_on_new_channels,
 }
