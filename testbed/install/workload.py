@@ -140,6 +140,15 @@ def server_nodes(cluster: Cluster) -> set[str]:
     return set(cluster.kubectl(SCOPE, "get", "pods", WEB, output).split())
 
 
+def uses(local: Cluster, remote: Cluster) -> bool:
+    """Whether a cluster sends its clients of ``spread`` to another."""
+    service = "kubernetes.io/service-name=spread"
+    source = f"multicluster.kubernetes.io/source-cluster={remote.name}"
+    listing = "get", "endpointslices", f"--selector={service},{source}"
+    ready = "--output=jsonpath={.items[*].endpoints[*].conditions.ready}"
+    return "true" in local.kubectl(SCOPE, *listing, ready)
+
+
 def pid(cluster: Cluster, app: str, node: Addresses) -> int:
     """Return the process ID of an app's pod on a node."""
     pod = cluster.newest_pod(NAMESPACE, f"deployment={app}-{node.name}")

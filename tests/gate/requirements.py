@@ -15,7 +15,16 @@ PROGRAMS = {
     "slow": ("jq", "pipx", "uv"),
     "slow-e2e": (*_NETWORK, "curl", "go", "ipset", "jq", "kubectl", "nginx", "systemd-analyze"),
     "kernel": (*_NETWORK, "bindfs", "go", "ipset", "setpriv"),
-    "install": (*_NETWORK, "buildah", "debootstrap", "go", "kubectl", "vde_switch", "wirefilter"),
+    "install": (
+        *_NETWORK,
+        "buildah",
+        "debootstrap",
+        "go",
+        "kubectl",
+        "micromamba",
+        "vde_switch",
+        "wirefilter",
+    ),
 }
 ALLOWED_SKIPS = {
     "release 1.0 needs os.memfd_create": "the installation tests run 1.0 in its own image",

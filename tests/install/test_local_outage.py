@@ -2,7 +2,7 @@
 
 import pytest
 
-from testbed.install import outages, scenarios, xds
+from testbed.install import outages, scenarios, workload, xds
 from testbed.install.clusters import RECOVERY
 from testbed.install.load import FAILED
 from testbed.install.shop import SHOP
@@ -62,6 +62,8 @@ def test_kube_proxy_fails_over_and_back_without_agents_and_spares_a_drained_clus
 
         local.agree()
         wait_for(lambda: fallback_clusters(local) == {other.name, "north"}, "fallback endpoints")
+        # Its probes of the dead pods failed, so until its recovery delay ends it needs north.
+        wait_for(lambda: workload.uses(other, local), "the recovery delay to end", RECOVERY)
         with (
             outages.drained(local, "north", "--wait"),
             scenarios.pods_die_without_agents(local) as start,

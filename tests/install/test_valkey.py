@@ -1,5 +1,7 @@
 """The clients of the guide's Valkey follow the primary, and never return to a former one."""
 
+import itertools
+import sys
 import time
 from contextlib import ExitStack
 from datetime import UTC, datetime
@@ -20,22 +22,12 @@ BESIDE = 10
 """Seconds for which the old primary stays Ready after its region is in use again."""
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def everywhere(deployed):
-    """The clusters, with a new Valkey."""
+    """The clusters, with Valkey."""
     with members.installed(VALKEY, deployed.values()):
+        valkey.settled_primary(deployed.values())
         yield list(deployed.values())
-
-
-def is_in_use(remote, local):
-    """Whether a cluster sends the clients of a stateless Service to another."""
-    labels = (
-        "kubernetes.io/service-name=spread",
-        f"multicluster.kubernetes.io/source-cluster={remote.name}",
-    )
-    listing = "get", "endpointslices", f"--selector={','.join(labels)}"
-    ready = "--output=jsonpath={.items[*].endpoints[*].conditions.ready}"
-    return "true" in local.kubectl(workload.SCOPE, *listing, ready)
 
 
 def lost_in_an_outage(clusters):
@@ -43,8 +35,7 @@ def lost_in_an_outage(clusters):
 
     Returns the writes of the other regions that were acknowledged after the election, and lost.
     """
-    old = valkey.settled_primary(clusters)
-    healthy = [cluster for cluster in clusters if cluster != old]
+    old, healthy = primary_and_replicas(clusters)
     with ExitStack() as stack:
         writers = [
             stack.enter_context(valkey.writing(cluster, keeps_connection=keeps))
@@ -57,9 +48,9 @@ def lost_in_an_outage(clusters):
                 new = valkey.elected(healthy)
                 for writer in writers:
                     writer.settle()
-                assert not any(is_in_use(old, cluster) for cluster in healthy)
+                assert not any(workload.uses(cluster, old) for cluster in healthy)
             wait_for(
-                lambda: all(is_in_use(old, cluster) for cluster in healthy),
+                lambda: all(workload.uses(cluster, old) for cluster in healthy),
                 "the region to be in use again",
                 RECOVERY,
             )
@@ -67,22 +58,40 @@ def lost_in_an_outage(clusters):
             assert valkey.is_primary(old)
             assert valkey.is_ready(old)
         assert valkey.settled_primary(clusters) == new
-        return set().union(*(valkey.lost_orders(writer, since, new) for writer in writers))
+        lost = set().union(*(valkey.lost_orders(writer, since, new) for writer in writers))
+    sys.stdout.write(f"{new.name} succeeded {old.name}: {len(lost)} writes lost\n")
+    return lost
+
+
+def set_single_writer(clusters, value):
+    annotation = f"replicator.dev/single-writer={value}"
+    words = "annotate", "--overwrite", "service/valkey-client", annotation
+    in_parallel(lambda cluster: cluster.kubectl(valkey.SCOPE, *words), clusters)
+
+
+def primary_and_replicas(clusters):
+    """Return the primary's cluster and the others, once all of them use each other."""
+    pairs = list(itertools.permutations(clusters, 2))
+    wait_for(
+        lambda: all(workload.uses(*pair) for pair in pairs), "earlier outages to end", RECOVERY
+    )
+    primary = valkey.settled_primary(clusters)
+    return primary, [cluster for cluster in clusters if cluster != primary]
 
 
 def test_healthy_regions_lose_no_write_when_the_old_primary_returns_three_times(everywhere):
-    valkey.settled_primary(everywhere)
     with valkey.writable_alone(everywhere):
         for _ in range(3):
             assert lost_in_an_outage(everywhere) == set()
 
 
 def test_the_same_outage_loses_writes_if_the_service_may_have_several_writers(everywhere):
-    words = "annotate", "--overwrite", "service/valkey-client", "replicator.dev/single-writer=false"
-    in_parallel(lambda cluster: cluster.kubectl(valkey.SCOPE, *words), everywhere)
-    valkey.settled_primary(everywhere)
-    with valkey.writable_alone(everywhere):
-        assert lost_in_an_outage(everywhere)
+    try:
+        set_single_writer(everywhere, "false")
+        with valkey.writable_alone(everywhere):
+            assert lost_in_an_outage(everywhere)
+    finally:
+        set_single_writer(everywhere, "true")
 
 
 def test_an_isolated_primary_fails_the_guides_probe_and_refuses_writes(everywhere):
@@ -94,23 +103,21 @@ def test_an_isolated_primary_fails_the_guides_probe_and_refuses_writes(everywher
         assert valkey.command(primary, "sadd", "orders", "late").startswith("NOREPLICAS")
 
 
-def test_a_maintenance_in_the_guides_order_loses_no_write(everywhere, east, west):
-    assert valkey.settled_primary(everywhere) == east
+def test_a_maintenance_in_the_guides_order_loses_no_write(everywhere):
+    primary, (other, _) = primary_and_replicas(everywhere)
     start = time.monotonic()
-    with valkey.writing(west, keeps_connection=False) as writer, writer.uninterrupted():
-        valkey.switch_over(east)
+    with valkey.writing(other, keeps_connection=False) as writer, writer.uninterrupted():
+        valkey.switch_over(primary)
         writer.settle()
-        with outages.drained(west, "east", "--wait"), outages.dark(east):
+        with outages.drained(other, primary.name, "--wait"), outages.dark(primary):
             writer.settle()
     assert valkey.lost_orders(writer, start, valkey.settled_primary(everywhere)) == set()
 
 
 @pytest.mark.usefixtures("with_node_agents")
-def test_node_agents_close_a_kept_connection_to_a_demoted_primary(everywhere, east, west, north):
-    assert valkey.settled_primary(everywhere) == east
-    valkey.command(north, "-e", "config", "set", "replica-priority", "0")
+def test_node_agents_close_a_kept_connection_to_a_demoted_primary(everywhere):
+    primary, (other, _) = primary_and_replicas(everywhere)
     start = datetime.now(UTC)
-    with valkey.writing(north, keeps_connection=True) as writer, writer.uninterrupted():
-        valkey.switch_over(east)
-    assert valkey.is_primary(west)
-    assert "cache/valkey-client" in node_agents.closed_services(north, start)
+    with valkey.writing(other, keeps_connection=True) as writer, writer.uninterrupted():
+        valkey.switch_over(primary)
+    assert "cache/valkey-client" in node_agents.closed_services(other, start)

@@ -60,8 +60,9 @@ def settled_primary(clusters: Collection[Cluster]) -> Cluster:
 def _sees_everyone(cluster: Cluster) -> bool:
     replicas = command(cluster, *_SENTINEL, "replicas", "main")
     sentinels = command(cluster, *_SENTINEL, "sentinels", "main")
-    healthy = replicas.count("\nflags\nslave\n"), sentinels.count("\nflags\nsentinel\n")
-    return healthy == (2, 2) and replicas.count("\nmaster-link-status\nok\n") == healthy[0]
+    counts = replicas.count("\nmaster-link-status\nok\n"), sentinels.count("\nflags\n")
+    has_lost_one = any(flag in replicas + sentinels for flag in ("s_down", "disconnected"))
+    return counts == (2, 2) and not has_lost_one
 
 
 def switch_over(primary: Cluster) -> None:
