@@ -70,7 +70,6 @@ nav:
       - operations/high-availability.md
       - operations/sizing.md
       - operations/upgrade.md
-      - operations/earlier-releases.md
       - operations/uninstall.md
   - Concepts:
       - concepts/failure-behaviour.md
