@@ -18,6 +18,9 @@ from crdt.errors import CanonicalError
 from crdt.version import OriginName
 
 _MAX_DEPTH = 32
+_SEQUENCES = (list, tuple)
+_MAPPINGS = (dict, Mapping)
+"""A dict is recognised sooner than other mappings."""
 
 
 _pack_uint64 = struct.Struct(">BQ").pack
@@ -70,7 +73,9 @@ def _pack_text(value: str) -> bytes:
     except UnicodeEncodeError as error:
         message = "string contains a lone surrogate and cannot be encoded as UTF-8"
         raise CanonicalError(message) from error
-    return _header(len(body), _SHORT_TEXTS, _TEXTS) + body
+    size = len(body)
+    is_short = size < len(_SHORT_TEXTS)  # Most are, and a call would cost as much as the rest.
+    return (_SHORT_TEXTS[size] if is_short else _header(size, _SHORT_TEXTS, _TEXTS)) + body
 
 
 def _pack_bytes(value: bytes) -> bytes:
@@ -105,10 +110,10 @@ def _pack(value: object, depth: int) -> bytes:
     if depth == 0:
         message = f"value is nested deeper than {_MAX_DEPTH}"
         raise CanonicalError(message)
-    if isinstance(value, Mapping):
-        return _pack_map(value, depth - 1)
-    if isinstance(value, list | tuple):
+    if isinstance(value, _SEQUENCES):
         return _pack_list(value, depth - 1)
+    if isinstance(value, _MAPPINGS):
+        return _pack_map(value, depth - 1)
     message = f"{type(value).__name__} has no canonical form"
     if hasattr(value, "to_bytes") and not isinstance(value, int):
         message += "; encode it with its to_bytes()"

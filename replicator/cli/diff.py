@@ -86,8 +86,7 @@ _DELAY = (
 def _open(name: str, agent: str) -> Side:
     if is_dns_label(name) and not Path(name).is_file():
         return read_heads(name, connect(agent, name))
-    with collection_paused():
-        states = [read_state(*document, signed_bytes=True) for document in read_documents(name)]
+    states = [read_state(*document, signed_bytes=True) for document in read_documents(name)]
     side = Side.of_file(name, combine(states))
     side.is_edited = any(state.is_edited for state in states)
     return side
@@ -104,6 +103,7 @@ def _read_agents(first: Side, second: Side, agent: str) -> None:
                 read_entries(side, connect(agent, side.name), cluster)
 
 
+@collection_paused()
 def diff(
     first_name: SideArgument,
     second_name: SideArgument,

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
-from itertools import groupby, islice
+from itertools import groupby
 from typing import Annotated
 
 import typer
@@ -16,15 +15,12 @@ from replicator.console.output import (
     AgentOption,
     connect,
     emit,
-    render,
     selection,
     warn,
 )
 from replicator.console.suggestions import require_service, service_name
 from replicator.errors import InputError
 from replicator.formats import Json
-
-_BATCH_SIZE = 500
 
 
 class Reader(StrEnum):
@@ -70,7 +66,7 @@ def export(
     if parts[2:]:
         items = _only_port(list(items), parts[2])
     if reader is Reader.PROMETHEUS:
-        _emit_list(prometheus(items))
+        emit(prometheus(items))  # A failure leaves invalid JSON, which Prometheus ignores.
         return
     local = client.status()["agent"]["cluster"]
     if service is not None:
@@ -89,15 +85,6 @@ def _warning_of_unrouted(items: Iterable[Json]) -> Iterator[Json]:
             unrouted.add(name)
             warn(f"warning: an internal error prevents routing {name}; see `replicator doctor`")
         yield item
-
-
-def _emit_list(targets: Iterator[Json]) -> None:
-    """Print a list as it arrives. A failure leaves invalid JSON, which Prometheus ignores."""
-    opening = "["
-    while batch := list(islice(targets, _BATCH_SIZE)):
-        sys.stdout.write(opening + render(batch, "json").removeprefix("[").removesuffix("\n]\n"))
-        opening = ","
-    sys.stdout.write("[]\n" if opening == "[" else "\n]\n")
 
 
 def _only_port(items: list[Json], name: str) -> list[Json]:

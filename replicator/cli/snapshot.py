@@ -15,6 +15,7 @@ from replicator.cli.diff import diff
 from replicator.cli.state_files import merge_documents, read_documents
 from replicator.console import tables as c
 from replicator.console.caveats import silent_clusters
+from replicator.console.garbage import collection_paused
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     PEOPLE,
@@ -83,6 +84,7 @@ def _write(text: str, name: str) -> None:
         raise InputError(message, cure="choose a file in a writable directory") from error
 
 
+@collection_paused()
 def export(
     agent: AgentOption = DEFAULT_ADDRESS,
     file: Annotated[
@@ -134,6 +136,7 @@ def _title(document: object, source: str) -> str:
     return f"SNAPSHOT  {origin} in {snapshot.clusterset}, {snapshot.taken_at}"
 
 
+@collection_paused()
 def show(file: FileArgument, output: FormatOption = Format.TABLE) -> None:
     """Show a snapshot, or the output of encode or merge, without verifying it."""
     documents = list(read_documents(file))
@@ -184,6 +187,7 @@ def _show_verdicts(verdicts: list[Verdict], output: Format) -> None:
             show_note(f"{verdict.cluster or 'the file'}: {problem.message} ({problem.code})")
 
 
+@collection_paused()
 def check(
     file: FileArgument,
     trust_bundle: Annotated[
@@ -204,6 +208,7 @@ def check(
         raise typer.Exit(1)
 
 
+@collection_paused()
 def merge(
     files: Annotated[
         list[str],

@@ -16,7 +16,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
 from enum import StrEnum
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 from typing import Annotated, Any, BinaryIO, TextIO
 
@@ -25,6 +25,7 @@ import typer
 from replicator.api.address import DEFAULT_AGENT, parse_address
 from replicator.api.client import AgentClient
 from replicator.api.views import Selection
+from replicator.console.json_text import json_parts
 from replicator.console.layout import Layout, wrapped
 from replicator.console.numbers import seconds
 from replicator.console.tables import Column, Row, cells
@@ -61,12 +62,12 @@ def escape(text: str) -> str:
 def render(document: Any, form: str, *, line: bool = False) -> str:  # noqa: ANN401  Any JSON value.
     """Serialize a document as ``json`` (on one line if ``line``) or ``yaml``, with a newline.
 
-    Raises :class:`ValueError` for an unknown format, and for NaN or infinity in JSON.
+    Raises :class:`ValueError` for an unknown format.
     """
+    if form == "json" and line:
+        return json.dumps(document, allow_nan=False, sort_keys=True) + "\n"
     if form == "json":
-        indent = None if line else 2
-        text = json.dumps(document, allow_nan=False, indent=indent, sort_keys=True)
-        return text.replace("\x7f", "\\u007f") + "\n"
+        return "".join(json_parts(document)) + "\n"
     if form == "yaml":
         from clusters.folder.manifests import as_yaml  # noqa: PLC0415 - slow to import
 
@@ -77,7 +78,10 @@ def render(document: Any, form: str, *, line: bool = False) -> str:  # noqa: ANN
 
 def emit(document: Any, form: str = "json") -> None:  # noqa: ANN401  Any JSON value.
     """Print one document on standard output, ``json`` or ``yaml``."""
-    sys.stdout.write(render(document, form))
+    if form == "json":
+        sys.stdout.writelines(chain(json_parts(document), "\n"))
+    else:
+        sys.stdout.write(render(document, form))
     sys.stdout.flush()
 
 

@@ -14,7 +14,7 @@ from typing import Any
 
 from clusters.encoding import as_utf8
 from clusters.errors import ManifestError
-from clusters.folder.manifests import GivenTwice, parse_documents, unique
+from clusters.folder.manifests import GivenTwice, decode_text, parse_documents, unique
 from replicator.errors import InputError
 from replicator.formats.plan_input import CURE
 
@@ -22,6 +22,7 @@ _INTEGER_END = 2**64
 _INTEGER_MIN = -(2**63)
 _EXACT_END = 2**53
 _MAX_DEPTH = 100
+_CONTAINERS = frozenset({dict, list})
 
 
 class _AmbiguousJsonError(ValueError):
@@ -45,26 +46,21 @@ def _float(text: str) -> float | int:
     return int(number)
 
 
-def _check(value: object) -> None:
-    """Reject deep nesting and lone surrogates, so that recursive serializers can write the value.
+def _check_depth(value: object) -> None:
+    """Reject deep nesting, so that recursive serializers can write the value.
 
     The check is iterative because the input controls the depth.
     """
-    level = [value]
-    for _ in range(_MAX_DEPTH):
-        below: list[object] = []
-        for item in level:
-            if isinstance(item, str):
-                if not item.isascii():
-                    item.encode()
-            elif isinstance(item, dict):
-                below += item.keys()
-                below += item.values()
-            elif isinstance(item, list):
-                below += item
-        if not below:
+    level: list[Any] = [[value]]
+    for _ in range(_MAX_DEPTH + 1):
+        level = [
+            item
+            for container in level
+            for item in (container.values() if type(container) is dict else container)
+            if type(item) in _CONTAINERS
+        ]
+        if not level:
             return
-        level = below
     raise RecursionError
 
 
@@ -79,7 +75,9 @@ def parse_json(text: str | bytes, name: str) -> Any:  # noqa: ANN401 - any JSON 
         value = json.loads(
             whole, object_pairs_hook=unique, parse_constant=_constant, parse_float=_float
         )
-        _check(value)
+        _check_depth(value)
+        if "\\u" in whole or not whole.isascii():
+            json.dumps(value, ensure_ascii=False).encode()  # Raises for a lone surrogate.
     except json.JSONDecodeError as error:
         detail = f"line {error.lineno} column {error.colno}: {error.msg}"
     except UnicodeDecodeError:
@@ -100,10 +98,12 @@ def parse_json(text: str | bytes, name: str) -> Any:  # noqa: ANN401 - any JSON 
 
 def parse_file(data: bytes, name: str) -> list[Any]:
     """Return the one or more JSON or YAML documents in a file, or raise :class:`InputError`."""
-    with suppress(InputError):
-        return [parse_json(data, name)]
     try:
-        values = [value for value, _ in parse_documents(data, name) if value is not None]
+        text = decode_text(data, name)
+        del data  # A snapshot can have hundreds of megabytes.
+        with suppress(InputError):
+            return [parse_json(text, name)]
+        values = [value for value, _ in parse_documents(text, name) if value is not None]
         texts = [json.dumps(value) for value in values]
     except ManifestError as error:
         raise InputError(error.message, cure=CURE, code="bad_json") from error
@@ -112,4 +112,4 @@ def parse_file(data: bytes, name: str) -> list[Any]:
         raise InputError(message, cure=CURE, code="bad_json") from error
     if not texts:
         raise InputError(f"{name}: the file is empty", cure=CURE, code="bad_json")
-    return [parse_json(text, name) for text in texts]
+    return [parse_json(document, name) for document in texts]

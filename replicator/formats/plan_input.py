@@ -48,22 +48,23 @@ class PlanInput:
         """Return whether a document describes ``cluster`` fully, so that absence means deletion."""
         return any(clusters is None or cluster in clusters for clusters in self._complete)
 
-    def read(self, document: object, source: str) -> None:
-        """Add a document's exports and its ``items``, or else the endpoints in its ``entries``.
+    def note(self, document: object, source: str) -> None:
+        """Check a document's entries, and note which clusters it describes fully.
 
-        A snapshot's ``items`` omit the addresses of opt-in ranges, so ``entries`` supplies those.
         Raises :class:`InputError` with the location; see :func:`parse_item` for the codes.
         """
         document = checked_document(document, source)
-        items = document.get("items")
         entries = document.get("entries")
-        if isinstance(items, list):
-            self.items += parse_items(items, source)
         if isinstance(entries, list):
-            self._read_entries(entries, source, endpoints=not isinstance(items, list))
+            lacks_items = not isinstance(document.get("items"), list)
+            PlanInput().read_entries(entries, source, endpoints=lacks_items)
         self._complete.append(_complete_clusters(document))
 
-    def _read_entries(self, rows: list[Any], source: str, *, endpoints: bool) -> None:
+    def read_entries(self, rows: list[Any], source: str, *, endpoints: bool) -> None:
+        """Add the exports and decisions in ``rows``, and if asked their ``endpoints``.
+
+        The addresses of opt-in ranges are always added, because a snapshot's ``items`` omit them.
+        """
         entries = list[Item]()
         exported = set[tuple[str, ServiceKey]]()
         for index, row in enumerate(rows):

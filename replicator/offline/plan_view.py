@@ -94,10 +94,12 @@ class FileView(RemoteView):
         try:
             for item in (candidate for candidate in inputs.items if candidate.key not in invalid):
                 name = item.stamp.cluster
-                export = assumed.get(item.key, ExportedService())
                 element = endpoint_element(name, item.key, item.endpoint)
                 rows.append((item.stamp.nanotime, element, endpoint_value(item.endpoint), name))
-                rows.append((-1, *export_entry(name, item.key, export), name))
+            for name, key in {(item.stamp.cluster, item.key) for item in inputs.items}:
+                if key not in invalid:
+                    export = assumed.get(key, ExportedService())
+                    rows.append((-1, *export_entry(name, key, export), name))
             for stated in (
                 candidate for candidate in inputs.exports if candidate.key not in invalid
             ):

@@ -136,7 +136,8 @@ def read_state(document: object, source: str, *, signed_bytes: bool = False) -> 
     """
     fields = checked_document(document, source)
     state = State(lists_items=isinstance(fields.get("items"), list))
-    if fields.keys() >= _SNAPSHOT_KEYS and (signed_bytes or "trust_domain" not in fields):
+    is_snapshot = fields.keys() >= _SNAPSHOT_KEYS
+    if is_snapshot and (signed_bytes or "trust_domain" not in fields):
         decoded = _decode(fields, source)
         fields = _with_signed_heads(fields, decoded)
         entries = _signed_entries(decoded)
@@ -145,7 +146,9 @@ def read_state(document: object, source: str, *, signed_bytes: bool = False) -> 
         entries = parse_entries(_listed(fields, "entries"), source)
     if all(isinstance(fields.get(name), str) for name in _HEADER):
         state.header = {name: fields[name] for name in _HEADER}
-    if state.lists_items:
+    if signed_bytes and is_snapshot:
+        items = []  # Only the signed entries are compared.
+    elif state.lists_items:
         items = list(parse_items(fields["items"], source))
     else:
         items = _exported_items(entries, source)
@@ -196,7 +199,7 @@ def _signed_entries(decoded: Decoded) -> list[StatedEntry]:
 def _exported_items(entries: list[StatedEntry], source: str) -> list[Item]:
     plan_input = PlanInput()
     rows = [entry.to_json() for entry in entries if entry.kind in {"endpoint", "export"}]
-    plan_input.read({"entries": rows}, source)
+    plan_input.read_entries(rows, source, endpoints=True)
     return plan_input.items
 
 

@@ -18,7 +18,7 @@ from clusters.names import ANNOTATION_EXPORTED, derived_name
 from crdt import Stamp
 from replicator.errors import InputError
 from replicator.formats.items import Item, item_of, parse_item
-from replicator.formats.plan_input import PlanInput
+from replicator.formats.plan_input import PlanInput, parse_items
 from replicator.offline.plan import plan_objects
 from tests.clusters.makers import (
     CART,
@@ -417,15 +417,13 @@ def test_an_invalid_cluster_name_or_existing_file_is_rejected(
 
 
 def test_a_snapshot_in_an_unknown_format_is_rejected() -> None:
-    PlanInput().read({"format": "replicator.snapshot/1", "items": [item()]}, "f")
+    PlanInput().note({"format": "replicator.snapshot/1", "items": [item()]}, "f")
     with pytest.raises(InputError, match=r"^f: .* format is 'replicator\.snapshot/2'"):
-        PlanInput().read({"format": "replicator.snapshot/2", "items": [item()]}, "f")
+        PlanInput().note({"format": "replicator.snapshot/2", "items": [item()]}, "f")
 
 
 def test_items_of_an_unknown_kind_are_ignored() -> None:
-    found = PlanInput()
-    found.read({"items": [{"kind": "weight"}, item()]}, "f")
-    assert found.items[0].key == CART
+    assert [found.key for found in parse_items([{"kind": "weight"}, item()], "f")] == [CART]
 
 
 def test_only_live_endpoints_of_exported_services_are_read_from_a_snapshot() -> None:
@@ -445,7 +443,7 @@ def test_only_live_endpoints_of_exported_services_are_read_from_a_snapshot() -> 
         row("cluster", "mesa", value={}),
     ]
     found = PlanInput()
-    found.read({"entries": rows}, "f")
+    found.read_entries(rows, "f", endpoints=True)
     assert [entry.endpoint for entry in found.items] == [
         Endpoint("10.40.1.4", HTTP, ready=False, serving=False),
         Endpoint("10.40.1.5", (Port("", 80),)),
