@@ -23,6 +23,7 @@ from replicator.console.output import (
     Format,
     FormatOption,
     connect,
+    escape,
     say,
     show_document,
     show_note,
@@ -87,7 +88,7 @@ def _open(name: str, agent: str) -> Side:
     if is_dns_label(name) and not Path(name).is_file():
         return read_heads(name, connect(agent, name))
     states = [read_state(*document, signed_bytes=True) for document in read_documents(name)]
-    side = Side.of_file(name, combine(states))
+    side = Side.of_file(escape(name), combine(states))
     side.is_edited = any(state.is_edited for state in states)
     return side
 

@@ -7,11 +7,8 @@ import re
 from collections.abc import Iterator
 from itertools import islice
 
-import orjson
-
 from replicator.errors import InputError
 
-_OPTIONS = orjson.OPT_INDENT_2 | orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS
 _NOT_ASCII = re.compile("[^\x00-\x7e]+")
 _BATCH_SIZE = 500
 _INDENT = "  "
@@ -44,8 +41,11 @@ def _value_parts(value: object, indent: str) -> Iterator[str]:
 
 
 def _text(value: object) -> str:
+    import orjson  # noqa: PLC0415 - slow to import
+
+    options = orjson.OPT_INDENT_2 | orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS
     try:
-        text = orjson.dumps(value, default=list, option=_OPTIONS).decode()
+        text = orjson.dumps(value, default=list, option=options).decode()
     except orjson.JSONEncodeError as error:
         message = f"the input has a value that cannot be written as JSON: {error}"
         raise InputError(message, cure="remove that value") from error

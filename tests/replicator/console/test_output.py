@@ -85,9 +85,17 @@ def test_json_and_yaml_keys_are_sorted() -> None:
 
 
 @pytest.mark.parametrize("number", [float("nan"), float("inf")])
-def test_nan_and_infinity_are_rejected_in_json_output(number: float) -> None:
+def test_nan_and_infinity_never_make_json_output_invalid(number: float) -> None:
+    assert render({"x": number}, "json") == '{\n  "x": null\n}\n'
     with pytest.raises(ValueError, match="JSON"):
-        render({"x": number}, "json")
+        render({"x": number}, "json", line=True)
+
+
+@pytest.mark.parametrize("length", [0, 1, 500, 1201])
+def test_a_list_written_in_parts_reads_like_the_standard_librarys(length):
+    rows = [{"b": [number, {}], "a": "\x7f\u00e9\U0001f600\n"} for number in range(length)]
+    for document in (rows, {"z": {"y": []}, "items": rows}):
+        assert render(document, "json") == json.dumps(document, indent=2, sort_keys=True) + "\n"
 
 
 def test_unknown_output_format_is_rejected() -> None:
