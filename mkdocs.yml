@@ -40,6 +40,7 @@ nav:
       - getting-started/kind.md
       - getting-started/first-failover.md
   - Guides:
+      - guides/will-it-fail-over.md
       - guides/global-services.md
       - guides/service-export.md
       - guides/databases.md
