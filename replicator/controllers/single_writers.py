@@ -19,7 +19,7 @@ from replicator.origins.decisions import FULL_WEIGHT
 from replicator.routing.decide import route
 from replicator.routing.model import Inputs, Output, Writer, WriterBasis
 from replicator.routing.outages import Outages
-from replicator.routing.selection import Rank, outage_of
+from replicator.routing.ranks import Rank, outage_of
 from replicator.routing.succession import (
     SETTLED_SECONDS,
     SILENT_SECONDS,

@@ -45,7 +45,7 @@ from replicator.errors import InputError
 from replicator.formats import Json
 from replicator.formats.plan_input import PlanInput
 from replicator.offline.plan_view import FileView
-from replicator.routing.decide import FAILBACK_SECONDS
+from replicator.routing.evaluation import FAILBACK_SECONDS
 from replicator.routing.model import Output
 from replicator.routing.withdrawals import Guard
 

@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from clusters.model import Endpoint, Fallback, Port
 from replicator.routing.model import HEALTHY, ClusterRoute, Condition, Inputs, Reason, Route, State
-from replicator.routing.selection import Rank, rank_of
+from replicator.routing.ranks import Rank, rank_of
 
 _PLANNED = frozenset({Reason.DRAINED, Reason.ZERO_WEIGHT, Reason.NOT_NEEDED, Reason.NOT_LISTED})
 """Why an operator or the policy leaves out a healthy cluster."""
@@ -93,7 +93,7 @@ def usable_backends(inputs: Inputs, route: Route) -> set[Backend]:
     return {
         backend
         for name, part in route.clusters.items()
-        if rank_of(inputs, name)[0] <= Rank.LOSSY
+        if rank_of(inputs, name).rank <= Rank.LOSSY
         for endpoint in part.endpoints
         if endpoint.ready
         and not endpoint.terminating

@@ -7,14 +7,14 @@ number of endpoints.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import NamedTuple
 
 from clusters.model import Endpoints, PortSet
 from replicator.origins.decisions import FULL_WEIGHT
-from replicator.routing.model import HEALTHY, Inputs
+from replicator.routing.model import HEALTHY, Inputs, Place
 from replicator.routing.weights import share
 
 
@@ -25,6 +25,11 @@ class Group(NamedTuple):
     family: str
     ports: PortSet
 
+    @property
+    def place(self) -> Place:
+        """Its cluster and family."""
+        return Place(self.cluster, self.family)
+
 
 @dataclass(slots=True)
 class Demand:
@@ -32,15 +37,20 @@ class Demand:
 
     family: str
     """Empty if clients mix the families."""
-    key: tuple[str, ...]
-    """The family, and the port's name and protocol if it has them."""
+    port: tuple[str, ...]
+    """The port's name and protocol; empty for all ports."""
     by_cluster: dict[str, dict[Group, None]] = field(default_factory=dict)
     """The groups that serve the port. Sets and dicts reuse the hashes of a dict's keys, whereas
     hashing a group again for each of its ports would cost the square of their number.
     """
     ready: dict[str, int] = field(default_factory=dict)
     """Ready endpoints by cluster, after weights. A dual-stack pod counts once."""
-    ready_by_family: dict[tuple[str, str], int] = field(default_factory=dict)
+    ready_by_family: dict[Place, int] = field(default_factory=dict)
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        """Identifies the demand."""
+        return (self.family, *self.port)
 
     @property
     def groups(self) -> Iterator[Group]:
@@ -58,7 +68,7 @@ class Demand:
         [group] = hashed
         self.by_cluster.setdefault(group.cluster, {}).update(hashed)
         if ready:
-            place = group.cluster, group.family
+            place = group.place
             self.ready_by_family[place] = total = self.ready_by_family.get(place, 0) + ready
             self.ready[group.cluster] = max(total, self.ready.get(group.cluster, 0))
 
@@ -83,26 +93,27 @@ def demands_of(inputs: Inputs, groups: dict[Group, int]) -> tuple[list[Demand], 
     ``groups`` counts ready endpoints by cluster, family and ports. The second result has the
     entries whose family or ports no client uses.
     """
-    demands: dict[tuple[str, ...], Demand] = {}
+    demands: dict[tuple[str, tuple[str, ...]], Demand] = {}
     unused = []
     # Groups without a port list serve every port, so they are added once the ports are known.
     for group, ready in sorted(groups.items(), key=lambda item: item[0].ports is None):
         family = "" if inputs.mixes_families else group.family
+        served: Collection[tuple[str, ...]]
         if inputs.families and group.family not in inputs.families:
             if inputs.mixes_families:
                 continue  # These clients would connect to it, so it must stay off.
-            keys = []
+            served = []
         elif group.ports is None:
-            keys = [key for key in demands if key[0] == family] or [(family,)]
+            served = [demand.port for demand in demands.values() if demand.family == family] or [()]
         else:
             ports = {(port.name, port.protocol) for port in group.ports}
-            keys = [(family, *port) for port in (ports & inputs.ports if inputs.ports else ports)]
+            served = ports & inputs.ports if inputs.ports else ports
         hashed = {group: None}
-        for key in keys:
-            if key not in demands:
-                demands[key] = Demand(family, key)
-            demands[key].add(hashed, ready)
-        if not keys:
+        for port in served:
+            if (family, port) not in demands:
+                demands[family, port] = Demand(family, port)
+            demands[family, port].add(hashed, ready)
+        if not served:
             unused.append(group)
     return list(demands.values()), unused
 

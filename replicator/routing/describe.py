@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from itertools import takewhile
 
 from clusters.model import Endpoint, Fallback
-from replicator.routing.decide import FAILBACK_SECONDS
+from replicator.routing.evaluation import FAILBACK_SECONDS
 from replicator.routing.model import (
     ClusterRoute,
     Condition,

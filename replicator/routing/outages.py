@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from clusters.model import Endpoint, Endpoints, turned_off
 from replicator.routing.model import Condition, Inputs, Reason, VerdictScope
-from replicator.routing.selection import NO_OUTAGE, Outage, Rank, outage_of
+from replicator.routing.ranks import NO_OUTAGE, Outage, Rank, outage_of
 
 
 class Outages:

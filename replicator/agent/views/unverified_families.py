@@ -59,7 +59,7 @@ class UnverifiedFamilies:
             key
             for key in keys
             for summary in summaries.get(key, {}).values()
-            if place in summary.holds or cluster in summary.members
+            if place in summary.memory.holds or cluster in summary.members
         }
 
     def _table(self, cluster: str) -> Table | None:

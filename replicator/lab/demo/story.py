@@ -13,7 +13,7 @@ from replicator.lab.demo.workload import CART, zones_of
 from replicator.lab.demo.world import READINESS_SECONDS
 from replicator.lab.harness.relay import PLACES
 from replicator.probing.recovery import RECOVERY_SECONDS
-from replicator.routing.decide import FAILBACK_SECONDS
+from replicator.routing.evaluation import FAILBACK_SECONDS
 from replicator.units import plural
 
 _ACTS = ("pods die", "goes dark", "returns", "drain")

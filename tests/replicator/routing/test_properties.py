@@ -7,10 +7,11 @@ from hypothesis import strategies as st
 
 from clusters.model import Endpoint, Endpoints, Fallback, ServiceKey
 from clusters.policy import Affinity, ServicePolicy
-from replicator.routing.decide import FAILBACK_SECONDS, route
+from replicator.routing.decide import route
 from replicator.routing.describe import describe
+from replicator.routing.evaluation import FAILBACK_SECONDS
 from replicator.routing.model import Inputs, RouteOutcome, State, VerdictScope
-from replicator.routing.selection import rank_of
+from replicator.routing.ranks import rank_of
 from tests.replicator.routing.strategies import (
     HTTP,
     NAMES,

@@ -21,7 +21,7 @@ from replicator.probing import outage, recovery
 from replicator.probing import reachability as monitor
 from replicator.routing import decide
 from replicator.routing.model import Output, Reason
-from replicator.routing.selection import Rank
+from replicator.routing.ranks import Rank
 from tests.replicator.lab.simulation.shapes import shape_of
 
 pytestmark = pytest.mark.extended
