@@ -111,10 +111,10 @@ class HealthServices:
                 (HEALTH_PROPERTY, True) in exports[name].properties
                 and inputs.policy.failover.permits(name)
                 and condition.weight
-                and not (condition.drained or condition.unreachable)
+                and not (condition.drained or condition.probed.unreachable)
             ):
-                zones = condition.unreachable_zones
-                nodes = condition.unreachable_nodes
+                zones = condition.probed.unreachable_zones
+                nodes = condition.probed.unreachable_nodes
                 passing = filter(_passes, inputs.endpoints[name])
                 usable = (
                     endpoint

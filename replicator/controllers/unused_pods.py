@@ -37,7 +37,7 @@ def _would_serve(inputs: Inputs, cluster: str) -> bool:
     policy = inputs.policy
     condition = inputs.conditions[cluster]
     is_turned_off = condition.drained or not condition.weight
-    is_failing = condition.unreachable or condition.stale or condition.outdated
+    is_failing = condition.probed.unreachable or condition.stale or condition.outdated
     if is_turned_off or is_failing or inputs.only_cluster not in {"", cluster}:
         return False
     if cluster == inputs.local:

@@ -61,7 +61,7 @@ def still_waived(inputs: Inputs, waived: Waived) -> Inputs:
     if not waived:
         return inputs
     conditions = {
-        name: _recovered(condition, condition.recovering & waived.get(name, frozenset()))
+        name: _recovered(condition, condition.probed.recovering & waived.get(name, frozenset()))
         for name, condition in inputs.conditions.items()
     }
     return replace(inputs, conditions=conditions)
@@ -76,7 +76,7 @@ def waived_delays(inputs: Inputs, applied: Inputs) -> Waived:
     return {
         name: scopes
         for name, condition in inputs.conditions.items()
-        if (scopes := condition.recovering - applied.conditions[name].recovering)
+        if (scopes := condition.probed.recovering - applied.probed(name).recovering)
     }
 
 
@@ -101,8 +101,8 @@ def can_take_load(
 
 def _delivered_percent(inputs: Inputs, cluster: str) -> int:
     condition = inputs.conditions.get(cluster, HEALTHY)
-    if condition.lossy:
-        return 100 - condition.loss_percent
+    if condition.probed.lossy:
+        return 100 - condition.probed.loss_percent
     return 100 if condition.outdated else _RECOVERING_PERCENT
 
 
@@ -116,7 +116,7 @@ def _with_room(inputs: Inputs, tiers: list[list[str]], remaining: Counts) -> int
     count = 0
     for tier in tiers:
         used = remaining.keys() & tier
-        is_full = any(inputs.conditions.get(name, HEALTHY).congested for name in used)
+        is_full = any(inputs.probed(name).congested for name in used)
         count = 0 if is_full else count + sum(remaining[name] for name in used)
     return count
 
@@ -127,13 +127,13 @@ def kept_despite_loss(inputs: Inputs, serving: Serving) -> dict[str, KeptLossy]:
     The reason gives the endpoint counts of the port that has the fewest endpoints in other
     clusters.
     """
-    lossy = {name for name, condition in inputs.conditions.items() if condition.lossy}
+    lossy = {name for name, condition in inputs.conditions.items() if condition.probed.lossy}
     if not lossy:
         return {}
     kept: dict[str, KeptLossy] = {}
     for counts in serving.values():
         others = sorted(counts.keys() - lossy)
-        congested = tuple(name for name in others if inputs.conditions.get(name, HEALTHY).congested)
+        congested = tuple(name for name in others if inputs.probed(name).congested)
         reason = KeptLossy(sum(counts[name] for name in others), sum(counts.values()), congested)
         for name in counts.keys() & lossy:
             kept[name] = min(reason, kept.get(name, reason))
@@ -163,23 +163,27 @@ def _without_delays(condition: Condition) -> Condition:
     This skips the delay that normally follows an outage. The delay stays where probes are still
     retesting the pods, because some of those could be dead.
     """
-    return _recovered(condition, condition.recovering)
+    return _recovered(condition, condition.probed.recovering)
 
 
 def _recovered(condition: Condition, scopes: frozenset[VerdictScope]) -> Condition:
-    if not (back := scopes - condition.unchecked):
+    probed = condition.probed
+    if not (back := scopes - probed.unchecked):
         return condition
     kinds = {scope.kind for scope in back}
-    return replace(
-        condition,
-        recovering=condition.recovering - back,
-        unreachable=condition.unreachable and "cluster" not in kinds,
-        service_unreachable=condition.service_unreachable and "service" not in kinds,
-        unreachable_zones=condition.unreachable_zones - {scope.zone for scope in back},
-        unreachable_nodes=condition.unreachable_nodes - {scope.node for scope in back},
-        unreachable_addresses=condition.unreachable_addresses - {scope.address for scope in back},
+    recovered = replace(
+        probed,
+        recovering=probed.recovering - back,
+        unreachable=probed.unreachable and "cluster" not in kinds,
+        service_unreachable=probed.service_unreachable and "service" not in kinds,
+        unreachable_zones=probed.unreachable_zones - {scope.zone for scope in back},
+        unreachable_nodes=probed.unreachable_nodes - {scope.node for scope in back},
+        unreachable_addresses=probed.unreachable_addresses - {scope.address for scope in back},
     )
+    return replace(condition, probed=recovered)
 
 
 def _without_loss(condition: Condition) -> Condition:
-    return replace(condition, lossy=False) if condition.lossy else condition
+    if not condition.probed.lossy:
+        return condition
+    return replace(condition, probed=replace(condition.probed, lossy=False))

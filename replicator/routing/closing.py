@@ -120,7 +120,7 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
         for backend in backends_of(endpoint)
     }
     risky = route.summary.still_listed or any(
-        condition.doubted or condition.lossy
+        condition.probed.doubted or condition.probed.lossy
         for name, condition in inputs.conditions.items()
         if name in route.active
     )
@@ -169,21 +169,23 @@ def _rule(
         return Stay.EXEMPT
     if part.reason is Reason.NOT_WRITER:
         return Closing(0.0)  # A stock Redis client would keep a read-only connection for ever.
-    if condition.unreachable or published.zone in condition.unreachable_zones:
-        return Closing(0.0, outage=True, narrow=condition.responsive or condition.lossy)
+    if condition.probed.unreachable or published.zone in condition.probed.unreachable_zones:
+        return Closing(
+            0.0, outage=True, narrow=condition.probed.responsive or condition.probed.lossy
+        )
     planned = _planned_rule(inputs, condition, part, published)
     if risky and isinstance(planned, Closing):
         planned = Stay.NO_ALTERNATIVE
     if not (
-        condition.service_unreachable
-        or published.node in condition.unreachable_nodes
-        or published.address in condition.unreachable_addresses
+        condition.probed.service_unreachable
+        or published.node in condition.probed.unreachable_nodes
+        or published.address in condition.probed.unreachable_addresses
     ):
         return planned
     # A policy may block only the agent, and a drain must still end the connections that work.
     drain = planned if condition.drained and isinstance(planned, Closing) else None
     # On a lossy path, chance alone can fail a few probes and silence a connection.
-    if condition.lossy:
+    if condition.probed.lossy:
         return drain or Stay.UNCERTAIN
     return Closing(0.0, outage=True, narrow=True, drain_after=drain.after if drain else None)
 

@@ -43,7 +43,7 @@ def cluster_route(evaluation: Evaluation, name: str) -> ClusterRoute:
         unreachable_addresses=evaluation.outages.addresses.get(name, ()),
         unreachable_nodes=evaluation.outages.nodes.get(name, ()),
         addition=evaluation.additions.get(name),
-        failing_ports=condition.failing_ports,
+        failing_ports=condition.probed.failing_ports,
     )
 
 

@@ -86,14 +86,14 @@ def _cause(summary: Summary, cluster: str) -> str:
 
 def verdicts_on(cluster: str, part: ClusterRoute, condition: Condition) -> str:
     """Name the verdicts that cover a service's endpoints in a cluster; empty if there are none."""
-    if condition.unreachable:
+    if condition.probed.unreachable:
         return f"{cluster} {WORDING[Reason.UNREACHABLE].state}"
     phrases = []
     if condition.stale or condition.outdated:
         phrases.append(f"{cluster} {WORDING[Reason.STALE].state}")
-    if condition.service_unreachable:
+    if condition.probed.service_unreachable:
         phrases.append(f"{cluster} {WORDING[Reason.SERVICE_UNREACHABLE].state}")
-    if condition.lossy:
+    if condition.probed.lossy:
         phrases.append(f"{cluster} {WORDING[Reason.PACKET_LOSS].state}")
     if part.unreachable_zones:
         phrases.append(unreachable_zones(cluster, part.unreachable_zones))

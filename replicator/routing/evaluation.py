@@ -15,7 +15,6 @@ from replicator.routing.capacity import (
 )
 from replicator.routing.demands import Demand, Group, demands_of, groups_of
 from replicator.routing.model import (
-    HEALTHY,
     Addition,
     Inputs,
     Majority,
@@ -103,7 +102,7 @@ class Evaluation:
     def _clean(self, demand: Demand, ranks: dict[str, int]) -> list[str]:
         """Return clusters with ready endpoints for a port and no drain, fault or failed probe."""
         usable = (name for name in demand.ready if ranks.get(name) == Rank.USABLE)
-        return [name for name in usable if not self.inputs.conditions.get(name, HEALTHY).doubted]
+        return [name for name in usable if not self.inputs.probed(name).doubted]
 
     def _serve(self, in_use: tuple[str, ...]) -> None:
         """Select enough endpoints for each port and IP family, from the healthiest clusters."""
@@ -292,7 +291,7 @@ class Evaluation:
     def _doubted_for_other_ports(self, demand: Demand, ranks: dict[str, int]) -> Iterator[str]:
         """Yield the clusters that serve a port, and fail probes only on others or in one family."""
         for name in demand.ready:
-            failing = self.inputs.conditions.get(name, HEALTHY).failing_ports
+            failing = self.inputs.probed(name).failing_ports
             if not failing or ranks.get(name) != Rank.USABLE:
                 continue
             listeners = (

@@ -160,7 +160,7 @@ def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: fl
             name: why for name, why in route.summary.kept_lossy.items() if name not in unmovable
         },
         members=tuple(sorted(unmovable)),
-        failing_members=tuple(name for name in kept if dead[name] or conditions[name].lossy),
+        failing_members=tuple(name for name in kept if dead[name] or conditions[name].probed.lossy),
         dead_members=tuple((name, host) for name in kept for host in sorted(dead[name])),
         lost_members=tuple(sorted(lost - {inputs.local})) if kept.keys() - lost else (),
     )
@@ -198,7 +198,7 @@ def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:
 
 def _dead_members(condition: Condition, part: ClusterRoute) -> set[str]:
     """Return the hostnames of one cluster's ready members that are unreachable."""
-    is_down = condition.unreachable or condition.service_unreachable
+    is_down = condition.probed.unreachable or condition.probed.service_unreachable
     if not is_down and not part.partly_unreachable:
         return set()
     return member_names(part.published).intersection(

@@ -30,11 +30,11 @@ class Outages:
         self.remaining: dict[str, dict[str, Outage]] = {}
         """For those clusters, by family: the outage that covers the best endpoints."""
         for name, condition in inputs.conditions.items():
-            places = condition.unreachable_zones or condition.unreachable_nodes
-            partial = places or condition.unreachable_addresses
+            places = condition.probed.unreachable_zones or condition.probed.unreachable_nodes
+            partial = places or condition.probed.unreachable_addresses
             if partial and outage_of(inputs.key, condition).rank < Rank.UNREACHABLE:
                 self._apply(name, condition)
-            if condition.survivors and name in inputs.endpoints:
+            if condition.probed.survivors and name in inputs.endpoints:
                 self._keep_survivors(name, condition)
 
     def cause(self, cluster: str) -> Reason:
@@ -49,12 +49,12 @@ class Outages:
         A survivor in a dead zone is still ready here only if its cluster has nothing better.
         """
         inputs = self.inputs
-        survivors = condition.survivors
+        survivors = condition.probed.survivors
         alive = (
             endpoint
             for endpoint in inputs.endpoints[name]
             if endpoint.ready and endpoint.address in survivors
-            if condition.unreachable or endpoint.zone in condition.unreachable_zones
+            if condition.probed.unreachable or endpoint.zone in condition.probed.unreachable_zones
         )
         served = {
             family_of(inputs, endpoint.family) for endpoint in alive if _is_usable(inputs, endpoint)
@@ -76,11 +76,15 @@ class Outages:
             for endpoint in inputs.endpoints.get(name, ())
             if endpoint.ready or endpoint.serving
         ]
-        if zones := condition.unreachable_zones.intersection(endpoint.zone for endpoint in live):
+        if zones := condition.probed.unreachable_zones.intersection(
+            endpoint.zone for endpoint in live
+        ):
             self.zones[name] = tuple(sorted(zones))
-        if nodes := condition.unreachable_nodes.intersection(endpoint.node for endpoint in live):
+        if nodes := condition.probed.unreachable_nodes.intersection(
+            endpoint.node for endpoint in live
+        ):
             self.nodes[name] = tuple(sorted(nodes))
-        if addresses := condition.unreachable_addresses.intersection(
+        if addresses := condition.probed.unreachable_addresses.intersection(
             endpoint.address for endpoint in live
         ):
             self.addresses[name] = tuple(sorted(addresses))
@@ -108,11 +112,11 @@ class Outages:
 
     def _outage(self, endpoint: Endpoint, condition: Condition, whole: Outage) -> Outage:
         zone = node = address = NO_OUTAGE
-        if endpoint.zone in condition.unreachable_zones:
+        if endpoint.zone in condition.probed.unreachable_zones:
             zone = Outage.of(VerdictScope(zone=endpoint.zone), condition)
-        if endpoint.node in condition.unreachable_nodes:
+        if endpoint.node in condition.probed.unreachable_nodes:
             node = Outage.of(VerdictScope(node=endpoint.node), condition)
-        if endpoint.address in condition.unreachable_addresses:
+        if endpoint.address in condition.probed.unreachable_addresses:
             scope = VerdictScope(service=self.inputs.key, address=endpoint.address)
             address = Outage.of(scope, condition)
         return max(whole, zone, node, address, key=lambda outage: outage.rank)

@@ -81,7 +81,11 @@ class Outage(NamedTuple):
         The penalty is lower if that part already answers probes again.
         """
         silent = _OUTAGES[scope.kind]
-        return Outage(Rank.RECOVERING, silent.reason) if scope in condition.recovering else silent
+        return (
+            Outage(Rank.RECOVERING, silent.reason)
+            if scope in condition.probed.recovering
+            else silent
+        )
 
 
 NO_OUTAGE = Outage(Rank.USABLE, Reason.BALANCED)
@@ -96,8 +100,8 @@ _OUTAGES = {
 
 def outage_of(key: ServiceKey, condition: Condition) -> Outage:
     """Return the worst outage that covers all of a service's endpoints in a cluster."""
-    cluster = Outage.of(VerdictScope(), condition) if condition.unreachable else NO_OUTAGE
-    if not condition.service_unreachable:
+    cluster = Outage.of(VerdictScope(), condition) if condition.probed.unreachable else NO_OUTAGE
+    if not condition.probed.service_unreachable:
         return cluster
     service = Outage.of(VerdictScope(service=key), condition)
     return service if service.rank > cluster.rank else cluster
@@ -119,7 +123,7 @@ def rank_of(inputs: Inputs, cluster: str, outage: Outage | None = None) -> Ranki
         return Ranking(Rank.USABLE, None)
     rank = reduce(or_, (fault for fault, _ in faults), 0)
     # Doubt only orders clusters that are set aside anyway, and an outage says more than it does.
-    if condition.doubted and outage.rank <= Rank.RECOVERING and rank > Rank.LOSSY:
+    if condition.probed.doubted and outage.rank <= Rank.RECOVERING and rank > Rank.LOSSY:
         rank |= Rank.DOUBTED
     _, worst_reason = faults[0]
     return Ranking(rank, worst_reason)
@@ -138,7 +142,7 @@ def _faults(condition: Condition, outage: Outage) -> Iterator[tuple[Rank, Reason
         yield Rank.DRAINED, Reason.DRAINED
     if not condition.weight:
         yield Rank.ZERO_WEIGHT, Reason.ZERO_WEIGHT
-    if condition.lossy:
+    if condition.probed.lossy:
         yield Rank.LOSSY, Reason.PACKET_LOSS
     elif condition.outdated and not condition.stale and not outage.rank:
         yield Rank.LOSSY, Reason.STALE

@@ -45,7 +45,7 @@ def put_last(inputs: Inputs, clusters: Iterable[str]) -> list[str]:
     """
     if inputs.policy.affinity is not Affinity.LOCAL:
         return []
-    unanswered = (name for name in clusters if inputs.conditions.get(name, HEALTHY).unanswered)
+    unanswered = (name for name in clusters if inputs.probed(name).unanswered)
     return [name for name in unanswered if name not in inputs.policy.failover.order]
 
 

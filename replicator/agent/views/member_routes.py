@@ -68,7 +68,11 @@ def _hides_healthy_members(router: Router, cluster: str, key: ServiceKey) -> boo
         if part is None or not part.members or part.endpoints.ready:
             continue
         condition = preview.inputs.conditions.get(cluster, HEALTHY)
-        fails = condition.unreachable or condition.service_unreachable or part.partly_unreachable
+        fails = (
+            condition.probed.unreachable
+            or condition.probed.service_unreachable
+            or part.partly_unreachable
+        )
         if not fails and not _may_be_down(router, cluster):
             return True
     return False

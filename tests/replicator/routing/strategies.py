@@ -6,13 +6,14 @@ from hypothesis import strategies as st
 
 from clusters.model import Endpoint, Endpoints, Port, ServiceKey
 from clusters.policy import Affinity, FailoverOrder, ServicePolicy
-from replicator.routing.model import Condition, Inputs
+from replicator.routing.model import Inputs
+from tests.support.conditions import condition_with
 
 NAMES = ("east", "north", "south", "west")
 HTTP, GRPC = Port("http", 80), Port("grpc", 90)
 RARELY = st.sampled_from([False, False, True])
 CONDITIONS = st.builds(
-    Condition,
+    condition_with,
     *[RARELY] * 6,
     weight=st.sampled_from([100, 100, 30, 0]),
     band=st.none() | st.integers(0, 2),
@@ -48,7 +49,7 @@ def zoned(case, down):
         for name, found in case.endpoints.items()
     }
     conditions = {
-        name: replace(one, unreachable_zones=frozenset("b" if name in down else ""))
+        name: condition_with(one, unreachable_zones=frozenset("b" if name in down else ""))
         for name, one in case.conditions.items()
     }
     return replace(case, endpoints=endpoints, conditions=conditions)

@@ -10,27 +10,29 @@ from replicator.routing.decide import route
 from replicator.routing.describe import describe, why_kept
 from replicator.routing.model import (
     HEALTHY,
-    Condition,
     Inputs,
     KeptLossy,
     Majority,
     Reason,
     VerdictScope,
 )
+from tests.support.conditions import condition_with
 from tests.support.probing import CART, pods
 
-LOSSY, CONGESTED = Condition(lossy=True, loss_percent=50), Condition(congested=True)
+LOSSY, CONGESTED = condition_with(lossy=True, loss_percent=50), condition_with(congested=True)
 DEAD = {
-    VerdictScope(): Condition(unreachable=True),
-    VerdictScope(zone="a"): Condition(unreachable_zones=frozenset("a")),
-    VerdictScope(node="n"): Condition(unreachable_nodes=frozenset("n")),
-    VerdictScope(service=CART): Condition(service_unreachable=True),
+    VerdictScope(): condition_with(unreachable=True),
+    VerdictScope(zone="a"): condition_with(unreachable_zones=frozenset("a")),
+    VerdictScope(node="n"): condition_with(unreachable_nodes=frozenset("n")),
+    VerdictScope(service=CART): condition_with(service_unreachable=True),
 }
 ADDRESSES = frozenset(f"10.1.0.{host}" for host in range(1, 51))
-DEAD_PODS = Condition(unreachable_addresses=ADDRESSES)
+DEAD_PODS = condition_with(unreachable_addresses=ADDRESSES)
 RECOVERING = [
-    *(replace(dead, recovering=frozenset({scope})) for scope, dead in DEAD.items()),
-    replace(DEAD_PODS, recovering=frozenset(VerdictScope("", CART, address=a) for a in ADDRESSES)),
+    *(condition_with(dead, recovering=frozenset({scope})) for scope, dead in DEAD.items()),
+    condition_with(
+        DEAD_PODS, recovering=frozenset(VerdictScope("", CART, address=a) for a in ADDRESSES)
+    ),
 ]
 
 
@@ -62,7 +64,7 @@ def test_endpoints_at_half_loss_or_in_a_recovery_delay_count_half(answering):
 
 @pytest.mark.parametrize(("percent", "most"), [(30, 4), (70, 10), (90, 30)])
 def test_lossy_endpoints_count_at_what_they_deliver(percent, most):
-    lossy = replace(LOSSY, loss_percent=percent)
+    lossy = condition_with(LOSSY, loss_percent=percent)
     assert used(case(east=(3, HEALTHY), west=(most, lossy))) == {"east": 3}
     assert "west" in used(case(east=(3, HEALTHY), west=(most + 1, lossy)))
 
@@ -88,7 +90,7 @@ def test_congested_backup_gets_help_from_the_next_tier_or_else_from_the_lossy_cl
 
 
 @pytest.mark.parametrize(
-    "unfit", [Condition(drained=True), Condition(doubted=True), *DEAD.values()]
+    "unfit", [condition_with(drained=True), condition_with(doubted=True), *DEAD.values()]
 )
 def test_drained_unverified_or_dead_tier_is_not_added_for_capacity(unfit):
     inputs = case(west=(12, LOSSY), north=(1, HEALTHY), south=(20, unfit))
@@ -96,7 +98,7 @@ def test_drained_unverified_or_dead_tier_is_not_added_for_capacity(unfit):
 
 
 def test_min_ready_keeps_a_lossy_cluster_beside_a_backup_that_is_below_it():
-    inputs = case(west=(12, replace(LOSSY, loss_percent=90)), north=(5, HEALTHY))
+    inputs = case(west=(12, condition_with(LOSSY, loss_percent=90)), north=(5, HEALTHY))
     assert used(in_order(inputs, min_ready=5)) == {"north": 5}
     assert used(in_order(inputs, min_ready=6)) == {"west": 12, "north": 5}
 
@@ -165,18 +167,18 @@ def test_congestion_in_a_cluster_that_would_get_no_traffic_does_not_prevent_a_mo
 
 
 def test_loss_on_the_local_uplink_moves_traffic_to_the_local_pods():
-    both = replace(LOSSY, congested=True)
+    both = condition_with(LOSSY, congested=True)
     assert used(case(east=(4, HEALTHY), west=(2, both), north=(2, both))) == {"east": 4}
 
 
 @pytest.mark.parametrize("recovering", RECOVERING)
 def test_recovering_scope_stays_off_until_its_parts_are_checked(recovering):
-    unchecked = replace(recovering, unchecked=recovering.recovering)
+    unchecked = condition_with(recovering, unchecked=recovering.probed.recovering)
     assert used(case(east=(1, CONGESTED), west=(9, unchecked))) == {"east": 1}
 
 
 def test_waived_delay_keeps_the_dead_parts_of_a_cluster_off():
-    west = replace(RECOVERING[0], unreachable_addresses=frozenset({"10.1.0.1"}))
+    west = condition_with(RECOVERING[0], unreachable_addresses=frozenset({"10.1.0.1"}))
     assert used(case(east=(1, HEALTHY), west=(9, west))) == {"east": 1, "west": 8}
 
 
@@ -194,7 +196,9 @@ def test_recovery_delay_is_waived_before_packet_loss():
 
 
 def test_waiver_does_not_override_a_drain():
-    assert used(case(east=(1, CONGESTED), west=(9, replace(LOSSY, drained=True)))) == {"east": 1}
+    assert used(case(east=(1, CONGESTED), west=(9, condition_with(LOSSY, drained=True)))) == {
+        "east": 1
+    }
 
 
 def test_endpoints_of_another_port_do_not_count_as_capacity():

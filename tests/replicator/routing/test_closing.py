@@ -10,9 +10,10 @@ from clusters.model import Endpoint, Endpoints, Port, ServiceKey
 from clusters.policy import CLOSE_AFTER, GLOBAL_DEFAULT, IMPORT_DEFAULT, read_policy
 from replicator.routing.closing import Closing, Stay
 from replicator.routing.decide import route
-from replicator.routing.model import Condition, Inputs, RouteOutcome
+from replicator.routing.model import Inputs, RouteOutcome
 from tests.replicator.routing.closings import decide
 from tests.replicator.routing.strategies import NAMES, inputs, zoned
+from tests.support.conditions import condition_with
 
 HTTP, DNS = Port("http", 80), Port("dns", 53, "UDP")
 OUTAGE = Closing(0, outage=True)
@@ -26,7 +27,7 @@ def west(condition=None, delay=None, *, default=IMPORT_DEFAULT, port=HTTP, east=
         "east": Endpoints([Endpoint("10.1.0.1", (port,))] * east),
         "west": Endpoints([Endpoint(endpoint.pop("address", "10.2.0.1"), (port,), **endpoint)]),
     }
-    conditions = {"west": condition or Condition()}
+    conditions = {"west": condition or condition_with()}
     case = Inputs(ServiceKey("shop", "cart"), "east", policy, endpoints, conditions, fallback=True)
     [verdict] = decide(case)["west"].values()
     return verdict
@@ -35,21 +36,21 @@ def west(condition=None, delay=None, *, default=IMPORT_DEFAULT, port=HTTP, east=
 @pytest.mark.parametrize(
     ("condition", "delay", "expected"),
     [
-        (Condition(), "30s", Stay.IN_USE),
-        (Condition(unreachable=True), None, OUTAGE),
-        (Condition(unreachable=True), "30s", OUTAGE),
-        (Condition(unreachable=True, stale=True), None, OUTAGE),
-        (Condition(unreachable=True), "never", Stay.EXEMPT),
-        (Condition(unreachable=True), " Never ", Stay.EXEMPT),
-        (Condition(drained=True), None, Stay.NO_DELAY),
-        (Condition(drained=True), "30s", Closing(30)),
-        (Condition(drained=True, close_after=5), None, Closing(5)),
-        (Condition(drained=True, close_after=5), "1m30s", Closing(90)),
-        (Condition(drained=True, close_after=5), "never", Stay.EXEMPT),
-        (Condition(weight=0), "0s", Closing(0)),
-        (Condition(weight=0, close_after=5), None, Stay.NO_DELAY),
-        (Condition(stale=True), "30s", Stay.STALE),
-        (Condition(stale=True, drained=True, close_after=5), None, Stay.STALE),
+        (condition_with(), "30s", Stay.IN_USE),
+        (condition_with(unreachable=True), None, OUTAGE),
+        (condition_with(unreachable=True), "30s", OUTAGE),
+        (condition_with(unreachable=True, stale=True), None, OUTAGE),
+        (condition_with(unreachable=True), "never", Stay.EXEMPT),
+        (condition_with(unreachable=True), " Never ", Stay.EXEMPT),
+        (condition_with(drained=True), None, Stay.NO_DELAY),
+        (condition_with(drained=True), "30s", Closing(30)),
+        (condition_with(drained=True, close_after=5), None, Closing(5)),
+        (condition_with(drained=True, close_after=5), "1m30s", Closing(90)),
+        (condition_with(drained=True, close_after=5), "never", Stay.EXEMPT),
+        (condition_with(weight=0), "0s", Closing(0)),
+        (condition_with(weight=0, close_after=5), None, Stay.NO_DELAY),
+        (condition_with(stale=True), "30s", Stay.STALE),
+        (condition_with(stale=True, drained=True, close_after=5), None, Stay.STALE),
     ],
 )
 def test_the_cause_and_the_annotation_determine_the_closing(condition, delay, expected):
@@ -60,8 +61,8 @@ def test_the_cause_and_the_annotation_determine_the_closing(condition, delay, ex
 def test_an_invalid_delay_is_reported_and_closes_nothing(text):
     _, [warning] = read_policy({CLOSE_AFTER: text}, GLOBAL_DEFAULT)
     assert warning.reason == "InvalidCloseConnectionsAfter"
-    assert west(Condition(unreachable=True), text) is Stay.EXEMPT
-    assert west(Condition(drained=True, close_after=5), text) is Stay.EXEMPT
+    assert west(condition_with(unreachable=True), text) is Stay.EXEMPT
+    assert west(condition_with(drained=True, close_after=5), text) is Stay.EXEMPT
 
 
 def test_a_failback_closes_only_with_the_annotation():
@@ -71,28 +72,28 @@ def test_a_failback_closes_only_with_the_annotation():
 
 def test_a_terminating_pod_keeps_its_connections_unless_it_is_unreachable():
     pod = {"ready": False, "terminating": True}
-    assert west(Condition(drained=True), "0s", **pod) is Stay.NOT_READY
-    assert west(Condition(unreachable=True), **pod) == OUTAGE
-    assert west(Condition(unreachable_zones=frozenset("b")), zone="b", **pod) == OUTAGE
+    assert west(condition_with(drained=True), "0s", **pod) is Stay.NOT_READY
+    assert west(condition_with(unreachable=True), **pod) == OUTAGE
+    assert west(condition_with(unreachable_zones=frozenset("b")), zone="b", **pod) == OUTAGE
 
 
 def test_an_address_that_another_cluster_still_serves_keeps_its_connections():
-    assert west(Condition(unreachable=True), address="10.1.0.1") is Stay.IN_USE
+    assert west(condition_with(unreachable=True), address="10.1.0.1") is Stay.IN_USE
 
 
 def test_a_drain_of_the_last_endpoints_closes_nothing():
-    assert west(Condition(drained=True, drain_last=True), "0s", east=0) is Stay.NO_ALTERNATIVE
+    assert west(condition_with(drained=True, drain_last=True), "0s", east=0) is Stay.NO_ALTERNATIVE
 
 
 def test_an_ipv4_alternative_does_not_replace_an_ipv6_backend():
-    last = Condition(drained=True, drain_last=True)
+    last = condition_with(drained=True, drain_last=True)
     assert west(last, "0s", address="fd00::1") is Stay.NO_ALTERNATIVE
 
 
 def test_a_udp_flow_leaves_a_fallback_at_once_and_sctp_stays():
     assert west(default=GLOBAL_DEFAULT, port=DNS) == Closing(0)
     assert west(None, "never", default=GLOBAL_DEFAULT, port=DNS) is Stay.EXEMPT
-    assert west(Condition(unreachable=True), port=Port("s", 9, "SCTP")) is Stay.PROTOCOL
+    assert west(condition_with(unreachable=True), port=Port("s", 9, "SCTP")) is Stay.PROTOCOL
 
 
 @st.composite

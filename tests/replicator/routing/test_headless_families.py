@@ -8,12 +8,13 @@ from clusters.model import Endpoint, Endpoints, Port, ServiceKey
 from clusters.policy import IMPORT_DEFAULT
 from replicator.routing.closing import Backend, Closing, Stay
 from replicator.routing.decide import route
-from replicator.routing.model import Condition, Inputs
+from replicator.routing.model import Inputs
 from tests.replicator.routing.closings import decide
+from tests.support.conditions import condition_with
 
 HTTP = Port("http", 80)
 WEST = ("10.2.0.1", "fd10:2::1")
-DOWN, DRAINED = Condition(unreachable=True), Condition(drained=True)
+DOWN, DRAINED = condition_with(unreachable=True), condition_with(drained=True)
 
 
 def service(north_addresses, **conditions):
@@ -35,10 +36,10 @@ def ready_ipv6(inputs):
     [
         ({}, set()),
         ({"west": DRAINED}, set()),
-        ({"west": Condition(lossy=True)}, set()),
-        ({"west": Condition(stale=True)}, {"north"}),
-        ({"west": Condition(drained=True, drain_last=True)}, {"north"}),
-        ({"west": Condition(unreachable_addresses=frozenset(WEST[:1]))}, {"north"}),
+        ({"west": condition_with(lossy=True)}, set()),
+        ({"west": condition_with(stale=True)}, {"north"}),
+        ({"west": condition_with(drained=True, drain_last=True)}, {"north"}),
+        ({"west": condition_with(unreachable_addresses=frozenset(WEST[:1]))}, {"north"}),
         ({"west": DOWN}, {"north"}),
         ({"west": DOWN, "north": DOWN}, {"west"}),
     ],
@@ -54,7 +55,11 @@ def test_a_service_with_a_cluster_ip_uses_the_other_family_only_as_a_last_resort
 
 @pytest.mark.parametrize(
     ("west", "expected"),
-    [(Condition(), Stay.NO_ALTERNATIVE), (DOWN, Closing(0, outage=True)), (DRAINED, Closing(30))],
+    [
+        (condition_with(), Stay.NO_ALTERNATIVE),
+        (DOWN, Closing(0, outage=True)),
+        (DRAINED, Closing(30)),
+    ],
 )
 def test_an_ipv6_connection_is_closed_in_an_outage_or_drain_and_not_otherwise(west, expected):
     verdicts = decide(service(["10.3.0.1", "fd10:3::1"], west=west))
@@ -63,7 +68,11 @@ def test_an_ipv6_connection_is_closed_in_an_outage_or_drain_and_not_otherwise(we
 
 @pytest.mark.parametrize(
     ("west", "expected"),
-    [(Condition(), Stay.NO_ALTERNATIVE), (DOWN, Closing(0, outage=True)), (DRAINED, Closing(30))],
+    [
+        (condition_with(), Stay.NO_ALTERNATIVE),
+        (DOWN, Closing(0, outage=True)),
+        (DRAINED, Closing(30)),
+    ],
 )
 def test_a_gateways_ipv6_connection_is_closed_as_that_of_a_headless_client(west, expected):
     verdicts = decide(replace(service(["10.3.0.1", "fd10:3::1"], west=west), headless=False))

@@ -18,6 +18,7 @@ from tests.replicator.routing.strategies import (
     inputs,
     zoned,
 )
+from tests.support.conditions import condition_with
 
 
 def permitted(case, name):
@@ -48,7 +49,9 @@ def test_an_unreachable_cluster_is_used_only_if_no_reachable_one_has_a_ready_end
 
 @given(inputs())
 def test_probes_alone_never_leave_a_service_without_endpoints(case):
-    unprobed = {name: replace(one, unreachable=False) for name, one in case.conditions.items()}
+    unprobed = {
+        name: condition_with(one, unreachable=False) for name, one in case.conditions.items()
+    }
     without = route(replace(case, conditions=unprobed))
     for family in ("IPv4", "IPv6"):
         assert bool(serving(route(case), family)) == bool(serving(without, family))
@@ -123,7 +126,9 @@ def test_a_dead_node_moves_the_same_endpoints_as_a_dead_zone(case, down, recover
             f"unreachable_{attribute}s": frozenset("b"),
             "recovering": frozenset([VerdictScope(**{attribute: "b"})] * recovering),
         }
-        conditions = case.conditions | {n: replace(case.conditions[n], **fault) for n in down}
+        conditions = case.conditions | {
+            n: condition_with(case.conditions[n], **fault) for n in down
+        }
         result = route(replace(case, endpoints=endpoints, conditions=conditions))
         routed = (one for part in result.clusters.values() for one in part.endpoints)
         return result.summary.outcome, {one.address for one in routed if one.ready}

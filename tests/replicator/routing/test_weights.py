@@ -11,8 +11,9 @@ from clusters.model import Endpoint, Endpoints, ServiceKey
 from clusters.policy import IMPORT_DEFAULT
 from replicator.origins.decisions import Traffic
 from replicator.routing.decide import route
-from replicator.routing.model import Condition, Inputs
+from replicator.routing.model import Inputs
 from replicator.routing.weights import chosen
+from tests.support.conditions import condition_with
 
 CART = ServiceKey("shop", "cart")
 addresses = st.integers(1, 250).map(lambda n: f"10.20.1.{n}") | st.integers(1, 250).map(
@@ -36,7 +37,7 @@ def steer(view, found: Mapping[str, Traffic], *, here: bool = False):
     endpoints = {name: Endpoints(view[name]) for name in view}
     endpoints["here"] = Endpoints([Endpoint("10.9.0.1", None)] * here)
     conditions = {
-        name: Condition(drained=one.drained, drain_last=one.last, weight=one.weight)
+        name: condition_with(drained=one.drained, drain_last=one.last, weight=one.weight)
         for name, one in found.items()
     }
     parts = route(Inputs(CART, "here", IMPORT_DEFAULT, endpoints, conditions)).clusters

@@ -5,10 +5,11 @@ from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 from clusters.model import Port
 from clusters.policy import GLOBAL_DEFAULT
 from replicator.api.eds import EDS, priorities, weighted_hosts
-from replicator.routing.model import Condition, Output
+from replicator.routing.model import Output
 from replicator.xds.names import parse_name
 from replicator.xds.resources import CDS, render
 from tests.clusters.makers import CART
+from tests.support.conditions import condition_with
 from tests.support.routing_harness import RoutingHarness
 from tests.support.xds_routes import pod, route_of
 
@@ -22,7 +23,7 @@ def test_locality_weight_is_the_cluster_weight_times_the_number_of_ready_endpoin
         east=[pod("10.1.0.1"), pod("10.1.0.2"), pod("10.1.0.3", ready=False)],
         west=[pod("10.2.0.1", zone="a"), pod("10.2.0.2", zone="b")],
         north=[pod("10.3.0.1")],
-        conditions={"west": Condition(weight=30), "north": Condition(drained=True)},
+        conditions={"west": condition_with(weight=30), "north": condition_with(drained=True)},
     )
     assert [
         (one.locality.region, one.priority, one.load_balancing_weight.value, len(one.lb_endpoints))
@@ -74,7 +75,7 @@ def test_rest_eds_is_local_first_only_without_a_declared_policy():
         "east": [pod("10.1.0.1", ready=False, serving=False)],
         "north": [pod("10.3.0.1"), pod("10.3.0.2", ready=False, serving=False)],
         "west": [pod("10.2.0.1")],
-        "conditions": {"north": Condition(drained=True)},
+        "conditions": {"north": condition_with(drained=True)},
     }
     for route, expected in (
         (route_of(**inputs), [0, None, None, 1]),
