@@ -46,6 +46,12 @@ class Observation(NamedTuple):
             return self.facts.cluster, self.observer
         return self.observer, self.facts.cluster
 
+    @property
+    def target(self) -> str:
+        """The second cluster of :attr:`path`."""
+        _, target = self.path
+        return target
+
 
 @dataclass(slots=True, eq=False)
 class RootCause:
@@ -64,18 +70,24 @@ class RootCause:
     @property
     def traces(self) -> list[Trace]:
         """The distinct explanations in this cause's findings of why services lack endpoints."""
-        return list(dict.fromkeys(seen.facts.trace for seen in self.evidence if seen.facts.trace))
+        return list(
+            dict.fromkeys(
+                observation.facts.trace for observation in self.evidence if observation.facts.trace
+            )
+        )
 
     @property
     def is_dns_fault(self) -> bool:
         """Whether all agents that know why they have no link fail to resolve the peer's name."""
-        reasons = {seen.finding.reason for seen in self.evidence if seen.facts.detail}
+        reasons = {
+            observation.finding.reason for observation in self.evidence if observation.facts.detail
+        }
         return self.kind is Kind.LINK and reasons == {"dns"}
 
     @property
     def has_lost_link(self) -> bool:
         """Whether a link that worked has ended, which DNS cannot cause."""
-        return any(seen.code in {"unreachable", "silent"} for seen in self.evidence)
+        return any(observation.code in {"unreachable", "silent"} for observation in self.evidence)
 
     @property
     def members(self) -> list[Observation]:
@@ -90,4 +102,4 @@ def has_expired(observation: Observation) -> bool:
 
 def union_of(members: Iterable[Observation], fact: str) -> Sample:
     """Merge the names that several findings list in the field ``fact``, such as ``nodes``."""
-    return Sample.union(getattr(seen.facts, fact) for seen in members)
+    return Sample.union(getattr(observation.facts, fact) for observation in members)

@@ -6,7 +6,7 @@ import pytest
 
 from replicator.agent.views import traces
 from replicator.agent.views.service_facts import FactReader
-from replicator.diagnosis import grouping
+from replicator.diagnosis import cluster_causes
 from replicator.diagnosis.attribution import Suspect
 from testbed.world.schedule import CLUSTERS, Schedule, Step
 from tests.explorer.single_faults import FAULTS, draw, play
@@ -88,7 +88,7 @@ def test_the_oracle_notices_when_each_observer_is_believed(monkeypatch):
     def believe(faulty, _):
         return [Suspect(frozenset([path]), blamed=path[1]) for path in sorted(faulty)]
 
-    monkeypatch.setattr(grouping, "attribute", believe)
+    monkeypatch.setattr(cluster_causes, "attribute", believe)
     violations, _ = play(draw("cut {} 20", 0))
     assert "blame/healthy-cluster" in violations
 
