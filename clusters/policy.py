@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from difflib import SequenceMatcher, get_close_matches
 from enum import StrEnum
@@ -35,6 +35,10 @@ _SWITCHES = {PROBE: "InvalidProbe", FALLBACK: "InvalidFallback", HOSTNAMES: "Inv
 _LONGEST_LIST = 256
 _FAILOVER_WORD = FAILOVER.removeprefix(PREFIX)
 _SHARED_LETTERS = 6
+_HAS_ITS_LETTERS = re.compile(
+    rf"(?:.*/)?+(?:[^{_FAILOVER_WORD}]*+[{_FAILOVER_WORD}]){{{_SHARED_LETTERS}}}", re.IGNORECASE
+)
+"""Rules out most keys without a call, because an object can have thousands."""
 _NEAR_MISS = 0.8
 _SIMILAR = 0.7
 MOST_TYPOS = 10
@@ -212,12 +216,16 @@ def failover_of(annotations: Mapping[str, str], known: _Known = lambda _: False)
     """
     if FAILOVER in annotations:
         return annotations[FAILOVER]
-    for name in islice(filter(may_mean_failover, annotations), MOST_TYPOS):
+    for name in _failover_candidates(annotations):
         similarity = _similarity_to_failover(name)
         names_cluster = any(known(word.strip()) for word in annotations[name].split(",", 8))
         if similarity >= _NEAR_MISS or (similarity >= _SIMILAR and names_cluster):
             return annotations[name]
     return None
+
+
+def _failover_candidates(names: Iterable[str]) -> Iterator[str]:
+    return islice(filter(may_mean_failover, filter(_HAS_ITS_LETTERS.match, names)), MOST_TYPOS)
 
 
 def may_mean_failover(name: str) -> bool:
@@ -302,7 +310,7 @@ def _other_warnings(annotations: Mapping[str, str]) -> Iterator[Remark]:
         ):
             message = f"Annotation {name[:80]!r} is unknown. Rename it to {PREFIX}{meant}."
             yield Remark("UnknownAnnotation", message)
-    for name in islice(filter(may_mean_failover, annotations), MOST_TYPOS):
+    for name in _failover_candidates(annotations):
         if not name.startswith(PREFIX) and _similarity_to_failover(name) >= _SIMILAR:
             message = f"Annotation {name[:80]!r} is unknown. Rename it to {FAILOVER}."
             yield Remark("UnknownAnnotation", message)

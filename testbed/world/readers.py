@@ -94,6 +94,8 @@ class RestEnvoy(Reader):
     """Polls REST EDS, and keeps the healthy hosts of all priorities."""
 
     name = "rest"
+    transport = None
+    """That of a request, which has no connection here."""
 
     async def read(self) -> bytes:
         """Return the body of a request, as aiohttp would."""

@@ -64,9 +64,9 @@ def check_config(agents, capsys):
     return run(capsys, "config", "check", path)
 
 
-async def test_files_follow_the_policy_only_in_mcs_mode_also_after_a_switch(agents):
+async def test_files_follow_the_policy_in_both_modes_also_after_a_switch(agents):
     await start(agents, "directory")
-    assert ready(agents) == ["10.2.0.1", "10.3.0.1"]
+    assert ready(agents) == ["10.2.0.1"]
     before = agents.contents("fjord")
     use_mode(agents, "mcs", fallback="auto")
     await restart(agents)
@@ -90,9 +90,9 @@ async def test_files_of_a_service_that_is_invalid_at_a_restart_stay_until_it_is_
 @pytest.mark.parametrize(
     ("mode", "manifests", "warning"),
     [
-        ("directory", [ONLY_MESA], "replicator.dev/failover.*target.mode to mcs"),
-        ("directory", [service_of("cart", {"global": "true"})], "affinity.*target.mode to mcs"),
-        ("directory", [service_of("cart", {"failover": "mesa"})], "failover.*dev/global"),
+        ("directory", [ONLY_MESA], None),
+        ("directory", [service_of("cart", {"global": "true"})], None),
+        ("directory", [service_of("cart", {"failover": "mesa"})], None),
         ("directory", [service_of("cart", {"global": "true", "affinity": "none"})], None),
         ("directory", [endpoints_of("cart", {"10.1.0.9": True})], "10.1.0.9.*EndpointSlice"),
         ("directory", [endpoints_of("cart", {"10.1.0.1": True})], None),

@@ -12,9 +12,10 @@ from tests.support.conditions import condition_with
 NAMES = ("east", "north", "south", "west")
 HTTP, GRPC = Port("http", 80), Port("grpc", 90)
 RARELY = st.sampled_from([False, False, True])
+FAULTS = ("unreachable", "stale", "outdated", "withdraw", "withdraw_last", "drained", "drain_last")
 CONDITIONS = st.builds(
     condition_with,
-    *[RARELY] * 6,
+    **dict.fromkeys(FAULTS, RARELY),
     weight=st.sampled_from([100, 100, 30, 0]),
     band=st.none() | st.integers(0, 2),
 )

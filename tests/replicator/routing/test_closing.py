@@ -114,7 +114,7 @@ def closed(case):
 
 def is_dark(case, name, endpoint):
     condition = case.conditions[name]
-    return condition.unreachable or endpoint.zone in condition.unreachable_zones
+    return condition.probed.unreachable or endpoint.zone in condition.probed.unreachable_zones
 
 
 @given(cases())
@@ -154,7 +154,7 @@ def test_never_exempts_a_service_whatever_happens(case):
 @given(cases())
 def test_a_service_without_endpoints_or_with_one_cluster_in_an_outage_closes_nothing(case):
     alone = replace(case, endpoints={"west": case.endpoints["west"]})
-    if case.conditions["west"].unreachable:
+    if case.conditions["west"].probed.unreachable:
         assert not list(closed(alone))
     if route(case).summary.outcome is RouteOutcome.NO_ENDPOINTS:
         assert not list(closed(case))

@@ -42,7 +42,7 @@ def test_an_unreachable_cluster_is_used_only_if_no_reachable_one_has_a_ready_end
     result = route(case, route(earlier).summary, 1.0)
     for family in ("IPv4", "IPv6"):
         usable = {n for n in NAMES if permitted(case, n) and has_ready(case.endpoints[n], family)}
-        reachable = {name for name in usable if not case.conditions[name].unreachable}
+        reachable = {name for name in usable if not case.conditions[name].probed.unreachable}
         assert bool(serving(result, family)) == bool(usable)
         assert serving(result, family) <= (reachable or usable)
 
@@ -105,7 +105,9 @@ def test_an_unreachable_zone_is_used_only_if_nothing_reachable_is_ready(case, do
     result = route(case)
 
     def is_reachable(name, one):
-        return not case.conditions[name].unreachable and not (name in down and one.zone == "b")
+        return not case.conditions[name].probed.unreachable and not (
+            name in down and one.zone == "b"
+        )
 
     for family in ("IPv4", "IPv6"):
         assert bool(serving(result, family)) == bool(serving(unprobed, family))
