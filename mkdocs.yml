@@ -65,10 +65,12 @@ nav:
       - guides/three-machines.md
       - guides/chaos.md
   - Operations:
+      - operations/troubleshooting.md
       - operations/monitoring.md
       - operations/runbooks.md
       - operations/configuration.md
       - operations/high-availability.md
+      - operations/backup.md
       - operations/sizing.md
       - operations/upgrade.md
       - operations/uninstall.md
@@ -80,7 +82,6 @@ nav:
       - concepts/security.md
       - concepts/limitations.md
       - concepts/comparison.md
-      - concepts/glossary.md
   - Reference:
       - reference/configuration.md
       - reference/helm-values.md
@@ -91,9 +92,19 @@ nav:
       - reference/metrics.md
       - reference/error-codes.md
       - reference/limits.md
+      - reference/routing-rules.md
+      - reference/service-imports.md
+      - reference/node-agents.md
+      - reference/xds.md
+      - reference/diagnosis.md
+      - reference/agent-faults.md
+      - reference/source-directory.md
+      - reference/state-files.md
+      - reference/chaos-scripts.md
       - reference/http-api.md
       - reference/protocol.md
       - reference/compatibility.md
+      - reference/glossary.md
   - CRDT test kit:
       - crdt-kit/guide.md
       - crdt-kit/search.md
@@ -114,7 +125,9 @@ nav:
       - results/failover.md
       - results/fleet.md
       - results/open-connections.md
+      - results/envoy.md
       - results/benchmarks.md
       - results/benchmarks-kubernetes.md
+      - results/memory.md
       - results/release-check.md
       - results/conformance.md

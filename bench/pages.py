@@ -14,7 +14,6 @@ from .fleet import report as fleet_report
 from .results import RECORDED, Results
 
 DOCS = Path(__file__).parents[1] / "docs" / "results"
-_COMPARISON = DOCS.parent / "concepts" / "comparison.md"
 _TABLE = re.compile(r"(<!-- table: (\S+) -->).*?(<!-- end -->)", re.DOTALL)
 _DIAGNOSTIC = {"floor-cpu"}
 """Tables that help to profile the agent. Their benchmark prints them, but the manual omits them."""
@@ -38,7 +37,7 @@ def files() -> dict[Path, str]:
     cells += outage_report.cells_of_tests(Results(RECORDED, outage_report.FROM_TESTS).runs)
     current = (cell for cell in cells if not cell.column.startswith(_EARLIER_RELEASE))
     tables = render.tables(cell for cell in current if cell.table not in _DIAGNOSTIC)
-    pages = {path: path.read_text(encoding="utf-8") for path in (*DOCS.glob("*.md"), _COMPARISON)}
+    pages = {path: path.read_text(encoding="utf-8") for path in DOCS.glob("*.md")}
     marked = {found[2] for page in pages.values() for found in _TABLE.finditer(page)}
     if unmatched := marked ^ tables.keys():
         raise LookupError(f"these tables need results and a marker in {DOCS}: {sorted(unmatched)}")

@@ -20,7 +20,7 @@ Code = Literal[
     "service_port_unreachable",  # The same for some ports or address families of a service. No traffic moves.
     "service_endpoint_unreachable",  # The same for some endpoints of a service, while others accept. They are set aside. Check those pods and their nodes.
     "service_unverified",  # Warning: a service has never accepted a probe in a cluster that accepts others. No traffic moves.
-    "family_unverified",  # Warning: a service has never accepted a probe in one IP family that clients use, while the other family works. No traffic moves. See [Two IP families](../guides/networks.md#two-ip-families).
+    "family_unverified",  # Warning: a service has never accepted a probe in one IP family that clients use, while the other family works. No traffic moves. See [Two IP families](diagnosis.md#two-ip-families).
     "family_unchecked",  # Warning: the agent's own pod has no connectivity in an IP family that clients use, so it cannot probe that family.
     "packet_loss",  # About 10% or more of the probes to a cluster time out. Traffic moves from 30%. Check the links.
     "leader_node_impaired",  # The leader fails to connect to pods that its standby reaches. No traffic moves, and clients on the leader's node may be failing. See the [runbook](../operations/runbooks.md#replicatorleadernodeimpaired).
@@ -50,7 +50,7 @@ Code = Literal[
     "cluster_excluded",  # Notice: a drain, an evacuation or a weight of 0 is in force, so the cluster is at most a last resort for failover.
     "cluster_weighted",  # Notice: a weight between 1 and 99 is in force.
     "restrictions_omitted",  # Notice: more than ten drains and weights are in force. `replicator history` lists all of them.
-    "several_writers",  # A Service with a [single writer](../concepts/routing.md#single-writers) has Ready pods in several clusters. Name the writer's cluster in `replicator.dev/single-writer`.
+    "several_writers",  # A Service with a [single writer](routing-rules.md#single-writers) has Ready pods in several clusters. Name the writer's cluster in `replicator.dev/single-writer`.
     "hostname_withheld",  # A pod has no DNS name, because [the name is held](../concepts/routing.md#members) for a pod that is gone or whose cluster is silent.
     "service_warning",  # Warning: a service has one of the [warning Events](annotations.md#warnings), cannot fail over, or was not traced.
     "stale",  # A cluster has been silent for `stale.after`, and `stale.policy` applies. In `crdt`: a delta is not newer than the replica.
@@ -109,8 +109,8 @@ Code = Literal[
     "not_told",  # The decision applies locally, but no other cluster has confirmed it. It replicates when a peer connects.
     "decision_not_stored",  # The decision has not been stored or replicated yet. Run `replicator status`.
     "overtaken",  # Another decision took precedence. Check `replicator history`.
-    "too_many_decisions",  # A [decision limit](../guides/drain-and-weight.md#decision-limits) is reached. Revoke the operator certificate that signed the old decisions.
-    "decisions_near_limit",  # Warning: few or no new decisions of one class fit within their [limit](../guides/drain-and-weight.md#decision-limits).
+    "too_many_decisions",  # A [decision limit](limits.md#decision-limits) is reached. Revoke the operator certificate that signed the old decisions.
+    "decisions_near_limit",  # Warning: few or no new decisions of one class fit within their [limit](limits.md#decision-limits).
     "decisions_end",  # Decisions expire soon with their operator certificate. Repeat them with a new one.
     "unsigned_decision",  # A decision from 0.1 applies only locally. Run the command in the message.
     "drain_timeout",  # `drain --wait` timed out. The drain stays in effect; run `replicator doctor`.
@@ -168,7 +168,7 @@ Code = Literal[
     "journal_newer", "checkpoint_newer",  # A newer release wrote the data. See [Compatibility](compatibility.md#formats).
     "closing_orders_failing",  # The agent cannot tell node agents which connections to close. Check RBAC and the ConfigMap that the message names.
     "connections_kept",  # Node agents keep connections that they were told to close; the message says why.
-    "node_not_covered",  # Warning: a node agent cannot close connections on its node. See [Move open connections](../guides/open-connections.md#limits).
+    "node_not_covered",  # Warning: a node agent cannot close connections on its node. See [Node agents](node-agents.md#covered-nodes).
     "node_without_route",  # A node cannot reach a cluster that other nodes reach. See the [runbook](../operations/runbooks.md#a-node-cannot-reach-a-cluster).
     "checkpoint_failing",  # The checkpoint cannot be read or written. Check RBAC and the API server, or the state directory.
     "checkpoint_discarded",  # Warning: the checkpoint file was unusable, so the agent moved it aside. Drain any cluster that is down, and delete the file that the warning names.
@@ -178,7 +178,7 @@ Code = Literal[
 
     # ## Configuration, files and CLI
     "bad_config",  # The configuration is invalid. Run `replicator config check`.
-    "reload_hangs",  # The disk of the configuration or the certificates [hangs](../concepts/failure-behaviour.md#hanging-disks-and-name-servers). Their last content stays in use.
+    "reload_hangs",  # The disk of the configuration or the certificates [hangs](agent-faults.md#hanging-disks-and-name-servers). Their last content stays in use.
     "restart_needed",  # Warning: the configuration file has a change that the agent does not [reload](../operations/configuration.md#reload-or-restart).
     "unmatched_setting",  # Warning: a setting names no known cluster, key or operator.
     "cannot_listen", "listen_failed",  # A listen address is in use or is not local.

@@ -1,6 +1,10 @@
 """Finds what a source may define in the parts that a starting agent has not been able to read.
 
 Damage that comes later leaves no gap, because the agent still has the last valid content.
+
+The agent does not wait for a file that an outdated journal records, with the same content, as
+defining nothing. Nor does it wait for one that has zero bytes or holds other data, such as Helm
+values, unless the journal shows that it defined something.
 """
 
 from __future__ import annotations

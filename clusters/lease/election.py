@@ -12,6 +12,10 @@ Replication is safe without timing: each acquisition uses a higher fencing numbe
 epoch, and peers reject a lower epoch once they have seen a higher one. Epochs do not fence writes
 to the cluster, so those require a recent *confirmation*: a response that names this agent as the
 holder.
+
+The leader renews every 2 s, and writes only within 2.5 s of a confirmation. A failed request is
+repeated within 0.5 s, an unanswered read after 1 s and a write after 2 s, each on a new connection,
+so that it can reach another API server.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""A standby's evidence about the lease's holder, and the rules for a takeover."""
+"""A standby's evidence about the lease's holder, and the rules for a takeover.
+
+The waits pause while the standby cannot read the lease, and start again after 5 s without a read. A
+standby cannot tell a paused leader from a frozen one, and each question lost just before a pause
+takes 0.5 s off the time that the leader has to answer.
+"""
 
 from __future__ import annotations
 

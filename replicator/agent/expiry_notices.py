@@ -1,4 +1,8 @@
-"""Announces expiring certificates and decisions in the log and as Kubernetes Events."""
+"""Announces expiring certificates and decisions in the log and as Kubernetes Events.
+
+Decisions that end with their certificate are reported as ``decisions_end`` and the Event
+``DecisionsExpiring``. Drains and weights of clusters or services that no longer exist are left out.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 A journal can be outdated or lost. That does no harm once the whole source has been read, because
 the source then replaces it. These gates cover the time before that.
+
+A starting agent sends peers its journal only once the first read of its source has failed or has
+taken 3 s. Otherwise they get the result of that read.
 """
 
 from __future__ import annotations

@@ -4,6 +4,11 @@ When a selector changes, Kubernetes replaces the endpoints at once, and kube-pro
 on each node that is left without a pod. Other clusters still send there. So before such an update,
 the agent lists the current pods as terminating in *handover slices* of the companion. kube-proxy
 uses them only on a node that has no ready pod, and they are never published.
+
+Connections can still fail if the old pods stop within about three seconds or are relabelled, if the
+agent cannot write the slice or update the companion, or if a cluster is cut off from updates for
+longer than the handover. A companion's first IP family always stays open, because Kubernetes cannot
+change it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Publishes node addresses and node ports in place of pod addresses (``source.advertise``)."""
+"""Publishes node addresses and node ports in place of pod addresses (``source.advertise``).
+
+Behind node ports, the agent cannot tell that two Services select the same pods, so one broken
+application can supply both witnesses of a verdict. On overloaded nodes, a rollout can fail a single
+connection.
+"""
 
 from __future__ import annotations
 

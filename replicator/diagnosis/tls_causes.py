@@ -1,6 +1,9 @@
 """Finds why TLS fails between clusters: a proxy, a trust bundle, a clock or a certificate.
 
 The cluster at fault often cannot be asked, so each cause follows from either end of a handshake.
+
+With two clusters, ``doctor`` cannot tell whose clock is wrong. At a URL that has linked before, it
+takes a proxy's answer for a missing agent.
 """
 
 from __future__ import annotations

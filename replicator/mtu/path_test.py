@@ -3,6 +3,10 @@
 The full size is what a TCP connection to the endpoint would send, so MSS clamping and working path
 MTU discovery are not faults. A black hole needs answers to small packets and none to 21 full-size
 ones in between them, which random loss does not produce.
+
+The chart's NetworkPolicy admits only the UDP packet, not the ping. Linux limits the rate of its
+ICMP replies, so ``explain --probe`` and the retest of a black hole try again after 6 s if they
+cannot tell.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 A black hole is a path on which every exchange in full-size segments stalls while every exchange in
 small ones completes. Packet loss and a busy peer affect both kinds alike.
+
+Links between agents survive a black hole, because their TCP segments have at most 1,140 bytes, and
+536 after a stall. The agents test that path on a separate connection, without ICMP, which also
+notices a repair.
 """
 
 from __future__ import annotations

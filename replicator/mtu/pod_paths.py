@@ -1,4 +1,10 @@
-"""Tests the paths to the nodes of each remote cluster, a share in each round."""
+"""Tests the paths to the nodes of each remote cluster, a share in each round.
+
+A black hole is found later if the tested pod drops the packets, or if thousands of nodes time out,
+because at most 128 tests per cluster run at once. The tests also wait up to 30 s for the writes of
+a failover. If no node answers, the agent backs off to testing three nodes. ``explain --probe``
+restarts a cluster's tests.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 A path is a node and an IP family. First tests are spread over several rounds, and each path then
 returns after a fixed rest, so later rounds keep that spread and no path waits for another.
+
+MTU tests do not count towards ``probes.max_rate``. Every 1,000 remote nodes add about four tests a
+second per IP family. A test that passes is one probe and two pings, and each ping holds a conntrack
+entry for 30 s.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 kube-proxy sends a reconnecting client elsewhere. A direct client chooses the address itself, and
 may return because of a DNS cache, or because it never looks the address up again.
+
+A planned closing of direct connections therefore starts 3 s later and runs up to three times, at
+least 35 s apart. In an outage, the node agent refuses that client's stuck handshakes to the
+unreachable endpoints for two minutes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,12 @@
-"""Finds the connections that orders name, in one pass over the conntrack table."""
+"""Finds the connections that orders name, in one pass over the conntrack table.
+
+Counts come from conntrack, so they can include:
+
+- a connection that timed out in an outage and that no node agent closed, until its entry expires,
+  usually after five minutes;
+- a probe from the host's network that completes its handshake, while it lasts;
+- a closed connection, for five seconds, before Linux 6.3 (untested).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Decides how much silence closes a connection, given that packet loss also causes silence."""
+"""Decides how much silence closes a connection, given that packet loss also causes silence.
+
+A test takes one to two seconds. Silent connections are reset after one test if the zone or cluster
+looks dark, and otherwise after two. That rises to three once the cluster has answered, and to eight
+on a lossy path.
+"""
 
 from __future__ import annotations
 

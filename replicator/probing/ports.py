@@ -1,4 +1,12 @@
-"""Decides which ports may be probed."""
+"""Decides which ports may be probed.
+
+If only a remote cluster's Service has ``replicator.dev/probe: "false"``, a new agent pod may probe
+the service until it has received that cluster's state.
+
+Probes cannot test a skipped or UDP port, so the leader assumes that it works. A service with such a
+port never gets a verdict as a whole. One of its pods is set aside if it times out on the probed
+ports, but not if it refuses them, because it may still serve the skipped one.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,9 @@ A SYN proxy answers ordinary probes for a dead region. A *thorough* probe expose
 waits for the pod to acknowledge a FIN. But a live server logs it, and an agent can be silent for
 days. Each zone therefore gets only a sample, and all its probes are thorough only while that sample
 is unanswered.
+
+A full proxy that answers for a dead region is not detected. Clients leave that region once it is
+stale or drained.
 """
 
 from __future__ import annotations

@@ -12,6 +12,9 @@ converge.
 One conflict is normal after a disk loss. Repeated conflicts are reported, because two writers
 without a Lease keep raising the epoch while otherwise appearing healthy. An epoch too high to
 exceed is also reported: it indicates a stolen key and needs operator action.
+
+A successor can reuse an epoch number if it has lost the Lease, its disk and its peers at once. A
+former leader that is still running is then detected only when it next publishes a change.
 """
 
 from __future__ import annotations

@@ -4,6 +4,15 @@ What does not answer is avoided without limit. Staleness, packet loss and recove
 endpoints that may serve clients, so routing *waives* them if the rest, further failover tiers
 included, is too small or times out itself. The rest is too small if it is less than half of the
 endpoints that would otherwise be used, with each impaired one counted at what it delivers.
+
+For example, 12 pods that lose 70% of probes deliver as much as 3.6, and are left for a backup of 2.
+In their recovery delay they count as 6, and are left for 3. A move that congestion prevented is
+tried again after two minutes without congestion.
+
+A cluster that pauses for over 3 s looks dead, and is left even if the rest is far too small. In a
+surge, one cluster's loss can show before the others' congestion. A backup that accepts every
+connection but answers slowly does not look congested, and one that drops SYNs is overloaded by each
+retry until probes notice.
 """
 
 from __future__ import annotations

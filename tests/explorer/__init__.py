@@ -2,6 +2,6 @@
 
 ``generator`` draws a ``schedule`` from a seed. ``runner`` plays it in the ``world``, a model of
 three clusters around production agents. The ``oracle`` checks the failover guarantees of
-docs/concepts/failure-behaviour.md against that model. ``minimizer`` shortens a failing schedule to
+docs/development/explorer.md against that model. ``minimizer`` shortens a failing schedule to
 a file for ``histories``, each of which is a regression test.
 """

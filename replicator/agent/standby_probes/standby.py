@@ -1,4 +1,10 @@
-"""The standby's end of the channel: it checks the leader's requests and sends the probes."""
+"""The standby's end of the channel: it checks the leader's requests and sends the probes.
+
+A standby takes probe requests only from the address in the Lease, and only from an agent with its
+own cluster's certificate. It checks each request against its own settings. Because it watches no
+Services, it relies on the leader for an endpoint's cluster, port name and annotations; ``networks``
+does not restrict the local cluster.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Finds out why local clients would keep using a cluster that routing moves them away from."""
+"""Finds out why local clients would keep using a cluster that routing moves them away from.
+
+A drain's check waits up to 10 s for each cluster's writes, so as not to slow them.
+"""
 
 from __future__ import annotations
 

@@ -102,8 +102,9 @@ def test_the_default_script_is_valid_and_allows_no_loss() -> None:
 
 def test_the_guide_documents_every_fault_and_has_valid_examples() -> None:
     text = (ROOT / "docs" / "guides" / "chaos.md").read_text("utf-8")
+    reference = (ROOT / "docs" / "reference" / "chaos-scripts.md").read_text("utf-8")
     for kind in Kind:
-        assert f"| `{kind}` | {kind.description} |" in text
+        assert f"| `{kind}` | {kind.description} |" in reference
     here, installed = re.findall("```yaml\n(.*?)```", text, re.DOTALL)
     assert len(parse(here.encode(), "chaos.md").faults) == 3
     assert len(parse(installed.encode(), "chaos.md", ["east", "west"]).faults) == 2
