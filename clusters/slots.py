@@ -5,6 +5,14 @@ quarter of a high limit, because every write in flight delays the others.
 
 A webhook can make the writes of one namespace hang or fail. Such a namespace fills only three
 quarters of the limit that the others see, and its errors lower only its own limit.
+
+This protection is weaker when several namespaces fail:
+
+- Errors in two namespaces within 30 s look like overload, and lower the limit for all.
+- Several hanging namespaces can delay ordinary changes until each has had its first timeout.
+- If they have 30 urgent writes between them, they can fill all slots, and each write of another
+  namespace then waits for one of their timeouts. With ``target.max_concurrent_writes`` below 8,
+  routine writes can do that too.
 """
 
 from __future__ import annotations

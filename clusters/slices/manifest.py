@@ -3,6 +3,17 @@
 Updates preserve the labels and annotations of other controllers.
 
 Source: discovery.k8s.io/v1 and its validation in the API server.
+
+Every slice has the label ``kubernetes.io/service-name``. CoreDNS builds a PTR record from each
+slice that lists an address, and sends no reply if one of them lacks the label. The label of an
+import or a target directory names the derived Service. The exported Service's own name would let a
+remote ``db-0`` take the local pod's name.
+
+Routing clears both ``ready`` and ``serving``, because some proxies read only ``serving``.
+kube-proxy keeps one arbitrary entry per address and port, so a turned-off copy of an address that
+is in use moves from ``endpoints`` to the ``replicator.dev/omitted`` annotation. So do the endpoints
+of a forbidden cluster, unready ones too, because Envoy's panic mode ignores conditions. A slice
+records at most 250 addresses there, to stay within the size limit for annotations.
 """
 
 from __future__ import annotations

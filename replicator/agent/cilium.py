@@ -4,6 +4,9 @@ Every authenticated client may use API discovery, so detection needs no further 
 tell Cilium's version, whether Cilium replaces kube-proxy, or whether only its CRDs remain.
 
 The same poll notices Calico, whose eBPF mode ignores fallback endpoints. That changes only reports.
+
+The leader checks every minute until it finds Cilium; while discovery is pending or failing, it
+keeps the state of the existing slices.
 """
 
 from __future__ import annotations

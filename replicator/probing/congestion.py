@@ -4,6 +4,10 @@ A pod with a full accept queue drops SYNs, so most of its probes can time out al
 many clients as it can. A dead pod never accepts, and therefore does not count here. Probes cannot
 tell a full pod from a lossy path to it; *congestion* stands for both. Load is spread over a
 service's pods, so timeouts at only one of several show a sick pod instead.
+
+A service is congested in a cluster if over about 25% of its probes time out at such pods. A verdict
+then needs a longer run of failures: about 18 at 50% of timeouts, and at most 120. Until then a pod
+is no witness either.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 This is only reported. A verdict would make routing doubt the family that works too. The index
 follows the probes, so that a report need not visit every service of every cluster.
+
+An unverified family is not reported for a service that is probed on more than 200 ports in a
+cluster, counting each family.
 """
 
 from __future__ import annotations

@@ -3,6 +3,14 @@
 Linux holds the handshake's last ACK back for 200 ms on a socket with ``TCP_DEFER_ACCEPT``, and
 closes one with a zero ``SO_LINGER`` by a reset. The server's kernel then discards the half-open
 connection. Other systems complete the handshake.
+
+If the agent stalls, its kernel sends that ACK. It has a TTL of 1, and so reaches only a pod with no
+router in between or, under Calico, a pod on the agent's own node. Probes that wait a second or
+longer keep their normal TTL: those after a verdict or with round trips from 400 ms, and those of
+node agents, MTU tests and ``explain --probe``.
+
+Behind a NAT that reuses a port early, the kernel resends the SYN at once. That SYN expires too, so
+the agent repeats the probe with the normal TTL.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Derives connect timeouts and a stable distance band from round-trip times."""
+"""Derives connect timeouts and a stable distance band from round-trip times.
+
+After a verdict or a takeover, probes wait up to 4 s, so that the leader can learn a round-trip time
+of up to 2 s. A retransmitted SYN looks like such a slow answer. A pod that fails again within 10 s
+therefore gets the usual timeout, which lets its packet loss show.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 Ten probes in a row are rarely lost on a clean path, but often when three in four are. This estimate
 must be ready within the few seconds that a verdict takes, so it is rougher than ``packet_loss``.
+
+Above about 30% loss, a verdict needs more than ten timeouts in a row, up to 40.
 """
 
 from __future__ import annotations

@@ -7,6 +7,9 @@ is unanswered.
 
 A full proxy that answers for a dead region is not detected. Clients leave that region once it is
 stale or drained.
+
+Failing and unverified pods always get thorough probes. The sample slows to one every 30 s, which
+can delay a verdict that long.
 """
 
 from __future__ import annotations

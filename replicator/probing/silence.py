@@ -1,4 +1,11 @@
-"""Decides whether missing heartbeats from a cluster's agent are evidence of its outage."""
+"""Decides whether missing heartbeats from a cluster's agent are evidence of its outage.
+
+An agent that exits closes its connection. Its silence then counts only after 8 s, so that its
+standby can take over.
+
+If a cluster that cannot publish is heard only through relays, its missing heartbeats count as a
+witness of an outage. That matters only while all probes of it fail.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,11 @@
 
 They may be served elsewhere, so they do not keep that place in use. A service that has nothing
 better uses them instead of its dead pods.
+
+An endpoint without a node or a pod reference is a *machine* if it names a zone, and its service has
+pods in that cluster too, as during a migration. A machine keeps its node in use, and keeps the
+cluster while all failures lie in one other zone. It does not keep its zone, because probes cannot
+tell it from an external address that names the same zone.
 """
 
 from __future__ import annotations

@@ -13,6 +13,8 @@ A cluster that pauses for over 3 s looks dead, and is left even if the rest is f
 surge, one cluster's loss can show before the others' congestion. A backup that accepts every
 connection but answers slowly does not look congested, and one that drops SYNs is overloaded by each
 retry until probes notice.
+
+The highest loss since the move counts, so that traffic does not swing at the limit.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """Stories in which west has an imperfect API server, machines among its pods, or a second team.
 
 Each returns the services and the steps, like those in ``stories``.
+
+A refused share of new API connections, throttled lists, endpoints without nodes and loss in one of
+two namespaces excuse no failure. An agent whose watches work must not report ``view_outdated``.
 """
 
 _START = 14

@@ -1,6 +1,17 @@
 """Draws the installation that a schedule's faults meet, and who reads from its agents.
 
 The draws have a generator of their own, so they change nothing about a seed's faults.
+
+Seeds 0 to 40 have one schedule of each kind, with node agents and without requests. Half of the
+later seeds run what ``init`` and the chart give: no node agents, a standby, pod addresses and
+``fallback: auto``. The others draw each of these independently. About one in twelve has 18 services
+in its namespace. From seed 82 on, about one in seven has an xDS client and a cluster that differs
+from the start: only its pods have a service's second port, or it has never had a route. From seed
+164 on, about one in seventeen has a service of 210 pods, which keep being replaced during one of
+its faults.
+
+A schedule sends no request, one, or many, because a second request can repair what the first one
+broke. The requests are API queries, discovery polls and xDS subscriptions.
 """
 
 from dataclasses import replace

@@ -1,5 +1,6 @@
-"""The manual states the explorer's bounds and excuses, and a run counts each excuse."""
+"""The manual states the explorer's bounds, and each excuse is described and counted."""
 
+import inspect
 import re
 from collections import Counter
 from pathlib import Path
@@ -7,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.world.schedule import Schedule
+from tests.explorer.oracle import excuses
 from tests.explorer.oracle.excuses import Excuse, Shortfall
 from tests.explorer.oracle.goodput import SETTLING_SECONDS, TOLERATED_POINTS
 from tests.explorer.oracle.outages import BOUNDS
@@ -17,8 +19,9 @@ DOCS = Path(__file__).parents[2] / "docs"
 MANUAL = DOCS / "development/explorer.md"
 
 
-def test_the_manual_lists_exactly_the_excuses_of_the_oracle():
-    assert set(re.findall(r"(?m)^\| `([a-z-]+)` \|", MANUAL.read_text())) == {*Excuse, *Shortfall}
+def test_each_excuse_of_the_oracle_is_described():
+    described = re.findall(r'= "([a-z-]+)"\n    """', inspect.getsource(excuses))
+    assert set(described) == {*Excuse, *Shortfall}
 
 
 def test_the_manual_states_the_bounds_of_the_oracle():

@@ -1,4 +1,9 @@
-"""A team's clients fare as they do with the same seed and without a careless neighbour."""
+"""A team's clients fare as they do with the same seed and without a careless neighbour.
+
+The neighbour has a hanging webhook, overloaded or crashed pods, an external database or idle
+Services. No traffic moves because of it. Clients fail at most 0.5 s longer during a rollout, 1 s
+with a dead region, 2 s with a dead zone, and 10 s, one probe interval, with a dead pod.
+"""
 
 from functools import cache
 

@@ -1,4 +1,10 @@
-"""Runs the tests that CI leaves out, except those that have passed for this release."""
+"""Runs the tests that CI leaves out, except those that have passed for this release.
+
+A run is complete once the whole check, or ``--report``, finds a result for every test on the same
+product code. Until then, any change to the packages, the chart, the image or their dependencies
+outdates all results, even before it is committed. Afterwards, its passes stand until the version
+changes, and the report names the commit of the complete run and of each later test.
+"""
 
 import argparse
 import io

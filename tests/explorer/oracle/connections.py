@@ -1,4 +1,8 @@
-"""Guarantee 4: dead connections are closed, and working ones only as an operator asked."""
+"""Guarantee 4: dead connections are closed, and working ones only as an operator asked.
+
+Node agents close dead connections within 10 s of the failover, or within 30 s of a later failure,
+and drained ones within 10 s of their delay. Connections may stay open after a port has changed.
+"""
 
 from math import inf
 

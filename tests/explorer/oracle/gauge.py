@@ -1,6 +1,10 @@
 """The gauge behind the service alerts names failing services, and calls no working one unserved.
 
-The runbook of ``ReplicatorServicesWithoutEndpoints`` lists the same exceptions.
+docs/reference/diagnosis.md lists the same exceptions.
+
+Each leader is scraped every 15 s. The gauge must name a service whose clients have had no working
+endpoint for a minute although it has pods. It must not call a service ``unserved`` whose clients
+all connect on a path without recent faults.
 """
 
 import re

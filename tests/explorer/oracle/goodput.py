@@ -2,6 +2,10 @@
 
 The same load is played against reference routes, which come from the model alone. They bound
 it from both sides: leaving pods must not cost connections, and neither must staying on them.
+
+If the other pods can accept the load, goodput is also at most 5 points below that of routing which
+avoids lossy pods and flapping clusters too. Averages of at least 10 s are compared, also across a
+change of leader, but not during a drain or a weight.
 """
 
 from collections import Counter, defaultdict

@@ -1,4 +1,11 @@
-"""Guarantee 2: no write turns off what works in favour of what does not."""
+"""Guarantee 2: no write turns off what works in favour of what does not.
+
+The excuses of guarantee 1 apply. Probes do not test a terminating pod, so it is set aside with its
+cluster even if it is the last live one. A service's last live pod can look dead if it drops more
+than nine SYNs in ten, and dead pods may then replace it until it accepts a probe. If the API server
+rejects a service's new endpoints for 30 s, the agent removes the outdated ones anyway, even the
+last.
+"""
 
 from testbed.world.schedule import PROFILES
 from tests.explorer.oracle.truth import NOTICE_SECONDS, REPLICATION_SECONDS

@@ -1,6 +1,9 @@
 """Guarantee 3: a fault in one service's pods moves no other service.
 
 The check is stricter: every change of a service's backends needs a cause that concerns it.
+
+A service that probes cannot test moves with its node, zone or cluster. Any service may move while
+it or one of those recovers, and for 12 s after it changes.
 """
 
 from testbed.world.schedule import CLUSTERS, PROFILES

@@ -1,4 +1,8 @@
-"""Guarantee 5 for a careless consumer, which uses every listed address whatever its conditions."""
+"""Guarantee 5 for a careless consumer, which uses every listed address whatever its conditions.
+
+After 3 s, no slice lists a cluster that the failover list forbids or that is drained with
+``--last``, apart from ready members. Only histories have such drains.
+"""
 
 from testbed.world.cluster import PROXIED_NAMES, cluster_of
 from testbed.world.schedule import PROFILES

@@ -1,4 +1,8 @@
-"""Guarantee 8: a published member of a headless Service keeps its DNS name."""
+"""Guarantee 8: a published member of a headless Service keeps its DNS name.
+
+A new member has its name within 3 s, unless ``unpublished``, ``leader-change`` or ``api-fault``
+applies.
+"""
 
 from testbed.world.cluster import PROXIED_NAMES
 from testbed.world.schedule import PROFILES

@@ -2,6 +2,10 @@
 
 A fault makes it uncertain how many endpoints the agent counts in a cluster. The check therefore
 works with the fewest and the most, and demands only what follows from both.
+
+A change takes effect in 4.5 s, and a failback takes 10 s more. Endpoints may stay unused until they
+have recovered from a fault, which includes the first 30 s of a round trip that rises to as much as
+2 s. Drains and weights are not checked if they overlap or apply to the local cluster.
 """
 
 from math import ceil, inf

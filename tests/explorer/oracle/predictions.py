@@ -2,6 +2,10 @@
 
 The commands exit with 0 only if every cluster's answer is good, so each answer is judged alone, by
 the commands' own rules.
+
+Every three seconds, ``drain --wait`` may pass only if no new connection goes to the drained
+cluster, and ``impact`` must fail for a cluster that has a service's only working pods, once the
+agent can know that.
 """
 
 from math import inf

@@ -1,4 +1,11 @@
-"""Applies guarantees 1, 2, 3 and 5 to the endpoints that xDS and discovery clients receive."""
+"""Applies guarantees 1, 2, 3 and 5 to the endpoints that xDS and discovery clients receive.
+
+That needs a client that subscribes to all services or polls them every second. Failed writes and
+``listed-by-kubernetes`` excuse nothing here, and the weights of xDS localities are not checked.
+These clients must get no terminating pod while a ready one serves their port. Priority 1 must hold
+no cluster in which all of the service's probes have failed for 40 s. The xDS client reads the
+server's cache, without gRPC.
+"""
 
 from collections import Counter
 

@@ -4,6 +4,9 @@ Unlike the other oracles, this one uses the agent's own functions, and so judges
 bookkeeping. No other module of the explorer knows the agent's caches. Each has a ``rule``
 marker at its invalidation, which ``make mutants`` skips. The recomputation works on copies, because
 a read can repair an index.
+
+One in five of the later schedules has edits that the model does not follow, such as late opt-ins,
+new backends and expired watches. From the first edit on, only this check and guarantee 6 apply.
 """
 
 from collections import Counter

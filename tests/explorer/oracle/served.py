@@ -1,4 +1,7 @@
-"""Guarantee 1: a service with a live, permitted endpoint is served, unless an excuse applies."""
+"""Guarantee 1: a service with a live, permitted endpoint is served, unless an excuse applies.
+
+The bounds are the manual's times for overlapping faults.
+"""
 
 from testbed.world.cluster import cluster_of
 from tests.explorer.oracle.excuses import Excuse, first

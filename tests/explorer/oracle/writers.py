@@ -1,4 +1,8 @@
-"""Guarantee 10: the clients of a single-writer service use one remote cluster, the primary's."""
+"""Guarantee 10: the clients of a single-writer service use one remote cluster, the primary's.
+
+Old primaries stay Ready for up to 40 s. Each write is checked, and clients must reach the only
+Ready pod within 75 s.
+"""
 
 from testbed.world.cluster import PROXIED_NAMES, cluster_of
 from tests.explorer.oracle.timers import Timers
