@@ -4,6 +4,10 @@ The limit grows while there is a backlog and latency stays near its baseline. It
 API server rejects a write, latency rises, or the agent is overloaded. Failover writes are not
 held to it unless the server throttles them: the limit grows once per round of writes, which takes
 too long behind a slow admission webhook. Pure: times are arguments.
+
+A high fixed limit would shorten a drain slightly, but override the signal that protects the API
+server. Bulk work keeps eight writes in flight: more would delay live changes, and fewer would leave
+cores idle.
 """
 
 from __future__ import annotations

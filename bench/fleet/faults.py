@@ -1,4 +1,8 @@
-"""The faults in west. Each returns its figures; None stands for an event that never came."""
+"""The faults in west. Each returns its figures; None stands for an event that never came.
+
+A fault lasts until no dead pod was used for 10 s. A verdict on a node ends once all its pods are
+unready, so such a node can return without a recovery delay.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,11 @@
 No merge predicts its result, because the order of arrival may decide conflicts. A protocol may also
 need many rounds without a visible effect, as when a client waits for the receipt of each write. The
 sync therefore continues until the states themselves stop changing.
+
+It ends at the latest after 64 rounds plus 16 for each operation, and views that still change then
+break convergence. It is cut short if a state grows to 64 times the size of all states, as an echo
+causes. The kit may not see all data of states with their own ``copy`` or ``release``, so four
+rounds without a change of the view, the summary or ``equal`` end their sync.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ In each step a replica performs an operation, receives what a peer has, or saves
 type permits that. Few such schedules reach a given bug, so there must be many: they run without a
 :class:`~crdt.testing.network.Network`, and only their final states are checked. A wrong result only
 makes a schedule *suspect*. The laws then judge it, and it is shrunk like any other.
+
+Long schedules have no clock steps, and need at least 50 ``examples``. With
+``restarts``, half as many again restart replicas.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ In such a run the kit cannot always know which operations a replica includes. A 
 hold back a message that overtook its cause, and may or may not pass it on in a merge. One delta
 may be only a part of a transfer. The network therefore keeps a lower and an upper bound for each
 replica. A message arrives only if both bounds permit it, and a view is judged only if they meet.
+
+Messages keep to ``delivery`` and ``duplicates``: without duplicates, none reaches a replica that
+may have it from a merge.
 """
 
 from __future__ import annotations

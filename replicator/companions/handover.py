@@ -9,6 +9,10 @@ Connections can still fail if the old pods stop within about three seconds or ar
 agent cannot write the slice or update the companion, or if a cluster is cut off from updates for
 longer than the handover. A companion's first IP family always stays open, because Kubernetes cannot
 change it.
+
+Switching the companion to ``externalTrafficPolicy: Cluster`` instead would change the source
+address that NetworkPolicies see, and forward from every node. A second companion would need node
+ports that a quota or a public Node can forbid.
 """
 
 from __future__ import annotations

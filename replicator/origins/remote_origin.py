@@ -6,6 +6,10 @@ synchronous; the caller sends, stores and logs.
 Each step is short regardless of the set's size. A multi-chunk transfer builds the new set and index
 as chunks arrive, and the commit swaps them in atomically. The changes of a large commit are
 reported in batches (:meth:`RemoteOrigin.next_unreported`).
+
+Computing the Merkle root at commit time would block the event loop for seconds with a million
+elements. An incremental commit would expose partial state to readers, and an overlay would slow
+every read.
 """
 
 from __future__ import annotations

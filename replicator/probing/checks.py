@@ -2,6 +2,12 @@
 
 Routing may skip a recovery delay only after that, or traffic would return to pods that are still
 dead.
+
+A verdict on a large cluster or zone rests on a sample of its pods. The leader then tries each
+remaining service port once, so a working service that the sample missed ends the verdict. While
+more than eight other services there fail without a verdict of their own, the place stays set aside,
+for up to 40 s. That keeps clients away from all but the last few dead pods, at the price that the
+working service waits too, unless it has no other endpoints.
 """
 
 from __future__ import annotations

@@ -8,6 +8,11 @@ standby's own node loses packets.
 That choice is made before a probe is sent, so loss that both nodes see is measured at its true
 share however often the choice changes. One win therefore suffices for it. Blaming the leader's node
 takes many wins, and only in pairs, because a repeat also wins when a brief outage has just ended.
+
+While the two nodes disagree, as under packet loss, a pod gets up to twice as many probes. At most
+64 repeats per cluster are in flight, and eight for pods that are already set aside. ``doctor``
+reports ``leader_node_impaired`` until 15 s after the last probe that succeeded only from the
+standby's node.
 """
 
 from __future__ import annotations

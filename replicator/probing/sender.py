@@ -1,11 +1,6 @@
 """Sends one cluster's probes from the leader's node and, where needed, from the standby's.
 
 The leader sends every probe itself, so it has a result in time whatever happens to the standby.
-
-While the two nodes disagree, as under packet loss, a pod gets up to twice as many probes. At most
-64 repeats per cluster are in flight, and eight for pods that are already set aside. ``doctor``
-reports ``leader_node_impaired`` until 15 s after the last probe that succeeded only from the
-standby's node.
 """
 
 from __future__ import annotations

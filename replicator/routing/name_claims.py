@@ -3,6 +3,9 @@
 Two pods that ran under one name at the same time are *twins*. The name is then reserved, so that
 the holder's twin cannot take it while the holder is being replaced. Only a cluster's own heartbeats
 count as evidence that its pod exists or is gone, because its list of pods may be outdated.
+
+Time alone never ends a reservation. No agent can tell a slow replacement from a removal, and peers
+that reach the wrong member are worse off than peers that reach none.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Finds out why local clients would keep using a cluster that routing moves them away from.
-
-A drain's check waits up to 10 s for each cluster's writes, so as not to slow them.
-"""
+"""Finds out why local clients would keep using a cluster that routing moves them away from."""
 
 from __future__ import annotations
 
