@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import codecs
+import json
 import re
 from contextlib import suppress
 
-_ENCODINGS = {
-    "utf-32": (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE),  # First: its mark starts like UTF-16's.
-    "utf-16": (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE),
-}
 _PASTED = {
     r"^ *\t": "indent with spaces, not tabs",
     r"^```": "remove the Markdown code fence",
@@ -18,14 +15,12 @@ _PASTED = {
 
 
 def as_utf8(data: bytes) -> bytes:
-    """Convert text with a byte-order mark, such as PowerShell's ``>`` writes, to plain UTF-8.
+    """Convert UTF-16, such as PowerShell's ``>`` writes, or UTF-32 to UTF-8 without marks.
 
-    In concatenated files, any line may start with a mark.
+    In concatenated files, any line may start with a byte-order mark.
     """
-    for encoding, marks in _ENCODINGS.items():
-        if data.startswith(marks):
-            with suppress(UnicodeDecodeError):
-                data = data.decode(encoding).encode()
+    with suppress(UnicodeDecodeError):
+        data = data.decode(json.detect_encoding(data)).encode()
     mark = codecs.BOM_UTF8
     return data.removeprefix(mark).replace(b"\n" + mark, b"\n")
 

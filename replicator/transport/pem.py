@@ -7,10 +7,7 @@ with mode 0600. Every failure raises :class:`~replicator.errors.PkiError` with t
 
 from __future__ import annotations
 
-import base64
-import binascii
 import os
-import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -27,7 +24,8 @@ from clusters.encoding import as_utf8
 from replicator.errors import PkiError
 from replicator.protocol.signatures import PrivateKey, is_supported
 
-_BLOCK = re.compile(rb"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
+_BEGIN = b"-----BEGIN CERTIFICATE-----"
+_END = b"-----END CERTIFICATE-----"
 _SIZE_LIMIT = 1 << 20
 _KEY_RULE = b"*.key"
 _MODE_KEY = 0o600
@@ -50,35 +48,27 @@ def read_file(path: Path) -> bytes:
 def parse_certificates(data: bytes, name: str) -> list[x509.Certificate]:
     """Parse one or more PEM certificates, preserving order and dropping duplicates."""
     data = as_utf8(data)
-    blocks = _BLOCK.findall(data)
     if b"\0" in data.rstrip(b"\0"):
-        message = f"{name} contains DER, or UTF-16 without a leading byte-order mark"
+        message = f"{name} contains DER, or mixes UTF-8 and UTF-16"
         raise PkiError(message, cure="save the whole file as PEM in UTF-8")
-    if blocks and data.count(b"-----BEGIN CERTIFICATE-----") > len(blocks):
-        message = f"{name}: a certificate is damaged, it has no END CERTIFICATE line"
-        raise PkiError(message, cure="copy the file again")
-    if not blocks:
+    if _BEGIN not in data:
         message = f"{name} contains no certificate"
         raise PkiError(message, cure="specify a PEM file with a BEGIN CERTIFICATE block")
-    certificates: list[x509.Certificate] = []
-    for number, block in enumerate(blocks, 1):
-        try:
-            der = base64.b64decode(b"".join(block.split()), validate=True)
-            certificate = x509.load_der_x509_certificate(der)
+    if data.count(_BEGIN) > data.count(_END):  # The library would skip that one in silence.
+        message = f"{name}: a certificate is damaged, it has no END CERTIFICATE line"
+        raise PkiError(message, cure="copy the file again")
+    try:
+        certificates = x509.load_pem_x509_certificates(data)
+        for certificate in certificates:  # The library parses these parts on first use.
             _ = certificate.extensions, certificate.subject, certificate.issuer
-        except (binascii.Error, ValueError, x509.DuplicateExtension) as error:
-            message = f"{name}: certificate {number} is damaged"
-            raise PkiError(
-                message, cure="copy the file again, or issue a new certificate"
-            ) from error
-        except (x509.UnsupportedGeneralNameType, UnsupportedAlgorithm) as error:
-            message = f"{name}: certificate {number} uses an unsupported algorithm or name type"
-            raise PkiError(
-                message, cure="issue a new certificate (see `replicator pki issue --help`)"
-            ) from error
-        if certificate not in certificates:
-            certificates.append(certificate)
-    return certificates
+    except (ValueError, x509.DuplicateExtension) as error:
+        cure = "copy the file again, or issue a new certificate"
+        raise PkiError(f"{name}: a certificate is damaged", cure=cure) from error
+    except (x509.UnsupportedGeneralNameType, UnsupportedAlgorithm) as error:
+        message = f"{name}: a certificate uses an unsupported algorithm or name type"
+        cure = "issue a new certificate (see `replicator pki issue --help`)"
+        raise PkiError(message, cure=cure) from error
+    return list(dict.fromkeys(certificates))
 
 
 def load_certificates(path: Path) -> list[x509.Certificate]:
