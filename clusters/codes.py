@@ -79,7 +79,7 @@ Code = Literal[
     "rival_writer",  # Two agents publish for one cluster. Enable leader election or stop one.
     "equivocation",  # A cluster signed two different states with one version. Look for a cloned agent or a stolen key.
     "epoch_out_of_reach",  # A cluster's key signed an epoch that its agent cannot exceed. Revoke and replace the key, then forget and admit the cluster.
-    "protocol_version", "bad_version", "agent_outdated",  # Agents run incompatible versions, or an agent is too old for the command. Upgrade the older one.
+    "protocol_version", "bad_version",  # Agents run incompatible versions. Upgrade the older one.
     "versions_differ",  # Warning: agents run different releases. Finish the upgrade.
     "digests_differ", "digest_mismatch",  # Replicas differ, or a transfer did not match its signed head. A snapshot repairs this; if it lasts, run `replicator diff`.
     "near_quota", "over_quota",  # A cluster is near or over `limits.quota`. Export less or raise the limit on every agent.
@@ -105,7 +105,7 @@ Code = Literal[
     "unknown_key", "bad_signature",  # The signing key is unknown, or the signature is invalid.
 
     # ## Operator decisions
-    "no_operator", "not_an_operator", "signature_required",  # The action needs an operator certificate from this clusterset's CA. Use the CLI with `--operator`.
+    "no_operator", "not_an_operator",  # The action needs an operator certificate from this clusterset's CA. Use the CLI with `--operator`.
     "not_told",  # The decision applies locally, but no other cluster has confirmed it. It replicates when a peer connects.
     "decision_not_stored",  # The decision has not been stored or replicated yet. Run `replicator status`.
     "overtaken",  # Another decision took precedence. Check `replicator history`.
@@ -197,7 +197,6 @@ Code = Literal[
     "agent_crashing",  # Warning: agent pods keep crashing. It is an error if no agent answers. Read the reason with `kubectl logs --previous`.
     "unknown_cluster", "unknown_service",  # The agent does not know this name.
     "no_shadow",  # The agent is not in shadow mode.
-    "agents_running",  # Stop the agent pods before running `prepare-rollback`.
     "not_good",  # A check failed.
 
     # ## HTTP API and xDS

@@ -49,7 +49,7 @@ ANNOTATION_NAME_HOLDERS = "replicator.dev/name-holders"
 ANNOTATION_OMITTED = "replicator.dev/omitted"
 """JSON list: turned-off entries that are left out of ``endpoints`` or listed as a fallback.
 
-Version 1.1 prefers an entry here to a listed one, so it recovers fallback endpoints as published.
+An entry here takes precedence over a listed one, so fallback endpoints are recovered as published.
 """
 ANNOTATION_PODS = "replicator.dev/origin-pods"
 """An informational JSON object that maps addresses to pod names in the source cluster."""

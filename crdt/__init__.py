@@ -1,7 +1,6 @@
 """Conflict-free replicated data types, usable on their own: no I/O, clocks or randomness."""
 
 from crdt.canonical import pack, unpack
-from crdt.compat import Former, SetDigest, VersionVector
 from crdt.digest import MerkleDigest, entry_digest, key_hash
 from crdt.entries import Entry
 from crdt.errors import (
@@ -33,7 +32,6 @@ __all__ = [
     "CrdtError",
     "DecodeError",
     "Entry",
-    "Former",
     "FullError",
     "GapError",
     "Head",
@@ -44,14 +42,12 @@ __all__ = [
     "Origin",
     "OriginSet",
     "Replaced",
-    "SetDigest",
     "Staging",
     "StaleError",
     "Stamp",
     "StampClock",
     "StampError",
     "Version",
-    "VersionVector",
     "entry_digest",
     "key_hash",
     "pack",

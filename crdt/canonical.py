@@ -15,7 +15,6 @@ from io import BytesIO
 from typing import Any
 
 from crdt.errors import CanonicalError
-from crdt.version import OriginName
 
 _MAX_DEPTH = 32
 _SEQUENCES = (list, tuple)
@@ -99,7 +98,6 @@ _SCALARS: dict[type, Callable[..., bytes]] = {
     float: lambda value: b"\xcb" + struct.pack(">d", value),
     bytes: _pack_bytes,
     str: _pack_text,
-    OriginName: _pack_text,
 }
 
 

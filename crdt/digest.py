@@ -270,36 +270,3 @@ class MerkleDigest:
         """Return the number of records."""
         node = self._root
         return len(node) // RECORD_SIZE if isinstance(node, bytes) else node.count
-
-    # ---- deprecated ----------------------------------------------------------------------------
-
-    def nodes(self, depth: int) -> bytes:
-        """Deprecated: serialize the nodes at ``depth`` and the leaves above it, in key order.
-
-        Each node is one byte for its depth, followed by its hash.
-        """
-
-        def serialize(node: _Node, level: int) -> bytes:
-            if isinstance(node, bytes) or level == depth:
-                return bytes((level,)) + _digest(node)
-            return b"".join(serialize(child, level + 1) for child in node.children)
-
-        return serialize(self._root, 0)
-
-    def holds(self, record: bytes) -> bool:
-        """Deprecated: return whether the digest contains ``record``."""
-        node = self._root
-        depth = 0
-        while isinstance(node, _Branch):
-            node = node.children[_nibble(record, depth)]
-            depth = depth + 1
-        return any(node.startswith(record, at) for at in range(0, len(node), RECORD_SIZE))
-
-    def sound(self, part: int) -> bool:
-        """Deprecated: rehash subtree ``part`` (0 to 15) and compare it with the cached hashes."""
-        root = self.root()
-        node = self._root
-        if isinstance(node, bytes):
-            return _digest(node) == root
-        rehashed = _digest(_build(_flatten(node.children[part]), 1, None))
-        return node.digests.startswith(rehashed, part * ROOT_SIZE) and _digest(node) == root

@@ -77,9 +77,6 @@ class Head:
         """
         return (self.root, self.floor, self.count) > (other.root, other.floor, other.count)
 
-    outdoes = supersedes
-    """Deprecated alias of :meth:`supersedes`."""
-
     def same_state(self, other: Head) -> bool:
         """Return whether both heads have the same version and content, as reissued heads do."""
         return (self.version, self.floor, self.count, self.root) == (

@@ -17,11 +17,10 @@ origin, so log order is history order; no tombstone at or below ``floor`` is kep
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 from itertools import islice, pairwise
 from operator import itemgetter
-from types import MappingProxyType
 from typing import NamedTuple
 
 from crdt.canonical import pack
@@ -279,7 +278,7 @@ class OriginSet:
         # (root, floor, count) wins, so that all replicas converge (``Head.supersedes``).
         current = (self.root(), self.floor, len(self))
         larger = (head.root, head.floor, head.count) > current
-        supersedes = staging.replaces and head.version == self.version and (larger or staging.mends)
+        supersedes = staging.replaces and head.version == self.version and larger
         if head.version <= self.version and not supersedes:  # rule forward
             message = f"head {head.version} is not newer than the committed {self.version}"
             raise StaleError(message)
@@ -350,7 +349,7 @@ class OriginSet:
         if draft is None or draft.base.version != self.version:
             known = draft
             draft = self._new_draft(staging, staging.entries)
-            draft.in_order = known is None and not staging.lent
+            draft.in_order = known is None
             staging.draft = draft
         before = len(draft.log)
         changes = list(draft.follow(waiting))
@@ -422,26 +421,3 @@ class OriginSet:
         self.size = draft.size
         self._log.extend(draft.log)
         return Replaced(draft.left, entries, self.version.stamp)
-
-    # ---- deprecated ----------------------------------------------------------------------------
-
-    def nodes(self, depth: int) -> bytes:
-        """Deprecated: see :meth:`crdt.digest.MerkleDigest.nodes`."""
-        return self._digest.nodes(depth)
-
-    def held(self) -> Mapping[bytes, Stored]:
-        """Deprecated: return a read-only view of the stored entries. Use :meth:`entries`."""
-        return MappingProxyType(self._entries)
-
-    def vouched(self, element: bytes) -> bool:
-        """Deprecated: return whether an element is absent or matches the log and the digest."""
-        stored = self._entries.get(element)
-        if stored is None:
-            return True
-        stamp = stamp_of(stored)
-        logged = next(self._log.after(stamp - 1), None) == (stamp, element)
-        return logged and self._digest.holds(record_of(element, stored))
-
-    def sound(self, part: int) -> bool:
-        """Deprecated: check the digest's record count and rehash one sixteenth of it."""
-        return len(self._digest) == len(self._entries) and self._digest.sound(part)

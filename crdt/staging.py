@@ -157,18 +157,13 @@ class Staging:
     extended or committed again after its commit.
     """
 
-    __slots__ = ("draft", "entries", "epoch", "lent", "mends", "position", "replaces", "waiting")
+    __slots__ = ("draft", "entries", "epoch", "position", "replaces", "waiting")
 
-    def __init__(self, *, epoch: int, start: int, replaces: bool, mends: bool = False) -> None:
-        """Begin a transfer in ``epoch`` at stamp ``start`` (0 for a snapshot).
-
-        ``mends`` is deprecated: it lets a snapshot replace a damaged set of the same version.
-        """
+    def __init__(self, *, epoch: int, start: int, replaces: bool) -> None:
+        """Begin a transfer in ``epoch`` at stamp ``start`` (0 for a snapshot)."""
         self.epoch = epoch
         self.position = start
         self.replaces = replaces
-        self.mends = mends
-        self.lent = False
         self.entries: dict[bytes, Stored] = {}
         self.draft: Draft | None = None
         """The prepared state, managed by :class:`~crdt.origin_set.OriginSet`."""
@@ -192,11 +187,6 @@ class Staging:
                 staged[element] = stored = stored_of(stamp, op, value)
                 waiting.append((entry, stored, known))
         self.position = max(self.position, to)
-
-    def lend(self, entries: Iterable[tuple[bytes, Stored]]) -> None:
-        """Deprecated: stage stored entries from another set before the first chunk."""
-        self.entries.update(entries)
-        self.lent = True
 
     def spend(self) -> None:
         """Mark the staging as committed; the set now owns its entries."""

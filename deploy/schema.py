@@ -159,6 +159,7 @@ def values_schema() -> dict[str, Any]:
     del config["properties"]["state"]
     config["properties"]["tls"] = tls
     del parts["Lease"]["properties"]["namespace"]
+    parts["Lease"]["properties"]["name"] = {}  # A template rejects it, and can name the cure.
     for part, names in _READ.items():
         parts[part]["required"] = names
     config["required"] += map(str.lower, _READ)

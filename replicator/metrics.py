@@ -391,32 +391,12 @@ class Metrics(Registry):
             "build_info", "Always 1; the label gives the agent's version.", version=()
         )
 
-        self._declare_deprecated()
         self._counts = {count: self._declare_count(count) for count in Count}
         self.build_info.labels(version=__version__).set(1)
         self.expect_origin(cluster)
         for peer in peers:
             self.expect_origin(peer)
             self.expect_peer(peer)
-
-    def _declare_deprecated(self) -> None:
-        """Keep the names of release 0.1, so that existing queries still return data."""
-        self.clock_skew_seconds = self._gauge(
-            "clock_skew_seconds", "Deprecated alias of clock_offset_seconds.", cluster=()
-        )
-        self.materialize_fight = self._counter(
-            "materialize_fight_total", "Deprecated alias of materialize_conflicts_total."
-        )
-        self.watchdog = self._counter("watchdog_total", "Deprecated: writes that timed out.")
-        for name in ("audits_total", "audit_failures_total", "digest_repair_total"):
-            self._counter(name, "Deprecated and always 0: periodic audits were removed.")
-        unused = "Deprecated and always 0, as in earlier releases."
-        self._counter("encode_rejected_total", unused, reason=("not_an_address",))
-        self._counter("encode_skipped_total", unused, reason=("bad_endpoint",))
-        self._counter("merge_same_tag_conflict_total", unused)
-        self._counter("protocol_errors_total", unused, code=())
-        self._counter("queue_retries_total", unused, queue=_QUEUES)
-        self._gauge("source_truncated", unused)
 
     def _declare_count(self, count: Count) -> Counter | Gauge:
         # A Counter would rename source_file_errors by appending "_total".

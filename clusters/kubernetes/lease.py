@@ -153,7 +153,7 @@ class KubernetesLease:
 
 
 def _contact(lease: Manifest, holder: str) -> Contact:
-    """Return the holder's contact. Version 1.1 preserves the annotation of an earlier holder."""
+    """Return the holder's contact. An annotation that names another holder is outdated."""
     try:
         contact = orjson.loads(texts(lease, "annotations").get(_ANNOTATION, ""))
     except orjson.JSONDecodeError:

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from crdt.canonical import pack
-from crdt.compat import VersionVector
 from crdt.entries import ADD, NIL, REMOVE, Entry
 from crdt.head import Head
 from crdt.lww_set import LWWElementSet
@@ -22,7 +21,7 @@ from crdt.testing import meanings
 from crdt.testing.copies import clone
 from crdt.testing.correct import ELEMENTS
 from crdt.testing.subject import At, Crdt, Delta, Did, in_place, operation
-from crdt.version import Origin, Version
+from crdt.version import Version
 
 _UNLIMITED = 1 << 30
 """A chunk size in bytes that fits any test state."""
@@ -50,27 +49,6 @@ def lww_element_set() -> Crdt[LWWElementSet[str]]:
         equal=lambda a, b: a == b,
         delta=Delta(make=lambda mine, known: mine.delta(known), apply=lambda a, b: a.merge(b)),
         meaning=meanings.last_stated,
-    )
-
-
-def version_vector() -> Crdt[VersionVector]:
-    """Describe the deprecated :class:`crdt.VersionVector`; each replica advances its version."""
-
-    def advance(vector: VersionVector, at: At) -> VersionVector:
-        return vector.merge(VersionVector({Origin(at.replica): Version(1, at.time)}))
-
-    def advanced(done: Sequence[Did]) -> dict[Origin, Version]:
-        return {Origin(did.at.replica): Version(1, did.at.time) for did in done}
-
-    return Crdt(
-        name="crdt.VersionVector",
-        new=lambda _: VersionVector(),
-        merge=lambda a, b: a.merge(b),
-        operations={"advance": operation(advance)},
-        view=dict,
-        equal=lambda a, b: a == b,
-        order=lambda a, b: b.covers(a),
-        meaning=advanced,
     )
 
 

@@ -16,7 +16,7 @@ config:
   lease: {enabled: true}
 
 # -- Let the agent write the Services of `replicator.dev/health-service` although
-# `config.target.mode` is `none`, `directory` or `endpointslices`. Mode `mcs` always may.
+# `config.target.mode` is `none` or `directory`. Mode `mcs` always may.
 healthServices: false
 
 nodeAgent:

@@ -30,14 +30,8 @@ def tables() -> str:
     for rule in (rule for group in rules["groups"] for rule in group["rules"]):
         alerts[rule["alert"]] = f"{alerts.get(rule['alert'], '')} {rule['expr']}"
     kinds: dict[str, list[tuple[str, str, str]]] = {}
-    constant = []
     for metric in (*Metrics("local").declarations, *NodeMetrics().declarations):
-        if metric.description.startswith("Deprecated and always 0"):
-            labels = f"{{{','.join(metric.labels)}}}" if metric.labels else ""
-            constant.append(code(metric.name + labels))
-        else:
-            kinds.setdefault(type(metric.metric).__name__, []).append(_row(metric, alerts))
+        kinds.setdefault(type(metric.metric).__name__, []).append(_row(metric, alerts))
     headings = "Metric", "Labels", "Description"
     parts = [f"## {kind}s\n\n{table(headings, kinds[kind])}" for kind in sorted(kinds)]
-    unused = f"These metrics are deprecated and always 0: {', '.join(constant)}."
-    return "\n".join((*parts, f"## Unused metrics\n\n{unused}\n"))
+    return "\n".join(parts)

@@ -115,22 +115,21 @@ def _constructor(node: ast.ClassDef) -> Iterator[str]:
         yield _call(node.name, ["*", *fields] if "kw_only=True" in _decorators(node) else fields)
 
 
-def _class(node: ast.ClassDef, *, deprecated: bool) -> Iterator[str]:
+def _class(node: ast.ClassDef) -> Iterator[str]:
     """Yield the paragraphs on a class's constructor, members and bases."""
-    items, operators, outdated = [], [], []
+    items = []
+    operators = []
     for name, (inner, about) in _definitions(node.body).items():
         if name == "__init__" or (isinstance(inner, ast.AnnAssign) and not about):
             continue
         if name in _OPERATORS:
             operators.append(_OPERATORS[name])
-        elif deprecated or about.startswith("Deprecated:"):
-            outdated.append(f"`{name}`")
         else:
             items.append(_member(node.name, inner, about))
     yield from _constructor(node)
     yield "\n".join(items)
     bases = [f"`{x}`" for x in map(ast.unparse, node.bases) if not x.startswith("Generic[")]
-    notes = {"It extends": bases, "It supports": operators, "Deprecated methods:": outdated}
+    notes = {"It extends": bases, "It supports": operators}
     yield " ".join(f"{lead} {', '.join(names)}." for lead, names in notes.items() if names)
 
 
@@ -148,7 +147,7 @@ def _export(package: str, name: str) -> Iterator[str]:
     node, about = _definitions(_parsed(next(origins, package)))[name]
     yield from (f"### {name}", about)
     if isinstance(node, ast.ClassDef):
-        yield from _class(node, deprecated=about.startswith("Deprecated"))
+        yield from _class(node)
     elif not isinstance(node, ast.FunctionDef):
         yield f"`{ast.unparse(node)}`"
     elif package != _MEANINGS:

@@ -48,7 +48,7 @@ async def open_clusters(
         opened = await _kubernetes(config, clock, rng, environ)
     if written is not None:
         return opened, _directory(config, clock, None, written)
-    return opened, opened if target.form in {"mcs", "endpointslices"} else None
+    return opened, opened if target.form == "mcs" else None
 
 
 def _directory(
@@ -165,5 +165,4 @@ async def open_lease(
             if role is not None or not error.status.not_found:
                 raise
 
-    name = config.lease.name or f"replicator-{config.cluster}"
-    return source.lease(config.lease.namespace, name), label
+    return source.lease(config.lease.namespace, f"replicator-{config.cluster}"), label

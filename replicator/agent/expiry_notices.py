@@ -83,7 +83,7 @@ def event_recorder(
 
     Return None for an agent that writes neither a Lease nor a checkpoint there.
     """
-    writes = config.lease.enabled or config.target.mode in {"mcs", "endpointslices"}
+    writes = config.lease.enabled or config.target.mode == "mcs"
     if config.source.kind != "kubernetes" or not writes:
         return None
     namespace = environ.get("POD_NAMESPACE") or config.lease.namespace

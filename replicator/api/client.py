@@ -166,28 +166,13 @@ class AgentClient:
         """Return the ``/v1/endpoint-history`` document."""
         query = {"namespace": namespace, "service": service}
         query |= {} if address is None else {"address": address}
-        try:
-            return self._get(f"endpoint-history?{urlencode(query)}")
-        except (InputError, RefusedError) as error:
-            if error.code not in {"not_found", "not_abroad"}:
-                raise
-            self.items("clusters")  # Raises instead if the cluster is what was not found.
-            message = "an agent is too old to list the changes of an endpoint"
-            cure = "upgrade it to 1.8 or later, or query another cluster"
-            raise CheckFailedError(message, cure=cure, code="agent_outdated") from error
+        return self._get(f"endpoint-history?{urlencode(query)}")
 
     def probe(self, namespace: str, service: str, address: str | None) -> Json:
         """Have the agent connect to a service's remote endpoints (``POST /v1/probe``)."""
         wanted = {"namespace": namespace, "service": service, "address": address}
-        try:
-            with self._request("/v1/probe", json.dumps(wanted).encode()) as response:
-                report = self._object(response.read(LONGEST_ANSWER))
-        except InputError as error:
-            if error.code != "not_found":
-                raise
-            message = f"the agent on {self._address} is too old to probe on request"
-            cure = "upgrade it to 1.2 or later"
-            raise CheckFailedError(message, cure=cure, code="agent_outdated") from error
+        with self._request("/v1/probe", json.dumps(wanted).encode()) as response:
+            report = self._object(response.read(LONGEST_ANSWER))
         if not all(isinstance(report.get(key), list) for key in ("results", "skipped")):
             raise self._invalid_response("no probe results")
         return report
@@ -249,12 +234,7 @@ class AgentClient:
         """Return the ``items`` of a list response such as ``/v1/peers``."""
         if path == "services" and self._cluster is not None:
             return self._services_in_pages()
-        try:
-            return self._items_of(self._get(path))
-        except InputError as error:
-            if (path, error.code) != ("decisions", "not_found"):
-                raise
-            return []  # release 0.1 has no signed decisions
+        return self._items_of(self._get(path))
 
     def _services_in_pages(self) -> list[Json]:
         """Ask another cluster for its services, in pages that fit into a peer link's frames."""
@@ -278,9 +258,6 @@ class AgentClient:
         """Parse a streamed list with one item per line (:mod:`replicator.api.rows`)."""
         with self._request(f"{self._at}/{path}") as response:
             first = response.readline(LONGEST_ANSWER).rstrip()
-            if first.startswith(b'{"items":[') and first.endswith(b"]}"):  # release 0.1: one line
-                yield from self._items_of(self._object(first))
-                return
             if first != b'{"items":[':
                 raise self._invalid_response("no items")
             while (line := response.readline(_LINE_LIMIT).strip()) != b"]}":

@@ -19,7 +19,6 @@ import orjson
 from clusters.model import ServiceKey
 from clusters.names import DNS_LABEL, DNS_SUBDOMAIN, LONGEST_NAME, is_dns_label, is_dns_name
 from clusters.problem import Code, Problem
-from replicator.api import compat
 from replicator.api.endpoint_history import endpoint_history
 from replicator.api.schema.common import Rows
 from replicator.api.schema.connections import ConnectionCount
@@ -272,11 +271,6 @@ def _history(views: AgentViews, _: Params) -> Rows[FormerDecision]:
     return {"items": views.operations.history()}
 
 
-def _policies(views: AgentViews, _: Params) -> Rows[compat.PolicyRow]:
-    """Deprecated: the current drains, weights and stale policies. Use /v1/history."""
-    return {"items": compat.policies(views.operations.history())}
-
-
 def _impact(views: AgentViews, params: Params) -> Impact:
     """The services whose clients in this cluster would be affected by an outage or drain."""
     scenario = params.get("scenario", OUTAGE)
@@ -356,7 +350,6 @@ QUERIES = {
     "route-history": Query(_route_history),
     "decisions": Query(_decisions, remote_allowed=True),
     "history": Query(_history, remote_allowed=True),
-    "policies": Query(_policies, remote_allowed=True),
     "impact": Query(
         _impact,
         (

@@ -9,7 +9,6 @@ import random
 import secrets
 import signal
 import sys
-from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -20,7 +19,6 @@ from clusters.clock import Clock, SystemClock
 from clusters.threads import use_daemon_threads
 from replicator.agent.heap import COLLECT_AFTER, keep_trimmed
 from replicator.agent.log import log_to_stderr
-from replicator.cli.compat import lock_source
 from replicator.config import Config, load_config, unknown_variables
 from replicator.config.loading import schema
 from replicator.config.references import unmatched_settings
@@ -98,8 +96,6 @@ async def _run(path: Path, clock: Clock, surroundings: Surroundings) -> None:
     config = files.initial
     for warning in unknown_variables(os.environ):
         structlog.get_logger().warning("unknown_variable", problem=warning)
-    for warning in config.deprecations():
-        structlog.get_logger().warning("deprecated_setting", problem=warning)
 
     def now() -> datetime:
         return datetime.fromtimestamp(clock.wall_ns() / 1e9, UTC)
@@ -128,22 +124,18 @@ async def _run(path: Path, clock: Clock, surroundings: Surroundings) -> None:
         )
 
     dialer = TlsDialer(tls, now)
-    if config.lease.enabled and config.source.kind == "kubernetes":
+    if config.lease.enabled:
         if opened := await unless(stop, open_lease(config, clock, rng, os.environ)):
             life = Lifecycle(config, clock, rng, tls, *opened, surroundings=surroundings)
             await life.run(listen, dialer, stop, os.environ, files.config)
         return
-    with ExitStack() as held:
-        shared = config.source.path if config.lease.enabled else None
-        if shared is not None and not await unless(stop, lock_source(shared, held, clock, stop)):
-            return
-        building = build(
-            config, clock, rng, tls, os.environ, reload=files.config, surroundings=surroundings
-        )
-        parts = await unless(stop, building)
-        if parts is not None:
-            links = parts.agent.links
-            await run(parts, listen(links.admit, links.load), dialer, stop)
+    building = build(
+        config, clock, rng, tls, os.environ, reload=files.config, surroundings=surroundings
+    )
+    parts = await unless(stop, building)
+    if parts is not None:
+        links = parts.agent.links
+        await run(parts, listen(links.admit, links.load), dialer, stop)
 
 
 async def _prepare(path: Path) -> ReloadedFiles:
@@ -226,8 +218,6 @@ def check_config(
     for warning in unknown_variables(os.environ):
         warn(f"warning: {warning}")
     config = load_config(file, os.environ, folders=True)
-    for warning in config.deprecations():
-        warn(f"warning: {warning}")
     report = check_certificate(config, now)
     for finding in report.findings:
         warn(f"warning: {report.file}: {finding.message}; {finding.cure}")

@@ -20,7 +20,7 @@ def read_heads(name: str, client: AgentClient) -> Side:
         for row in client.items("clusters")
         if row["head"] is not None
     }
-    history = client.items("history") if client.items("decisions") else []
+    history = client.items("history")
     current = (parse(row) for row in history if row["chain"] and not row["replaced"])
     return Side(name, heads, counting(current), is_agent=True)
 
@@ -34,11 +34,7 @@ def read_entries(side: Side, client: AgentClient, cluster: str) -> None:
         pages = [client.changes(cluster, 0)]
         while not pages[-1]["complete"]:
             pages.append(client.changes(cluster, int(pages[-1]["to"])))
-        entries = [entry for page in pages for entry in _entries(page, cluster, side.name)]
-        if "raw" not in pages[-1]:
-            side.has_values = False
-            side.entries += entries
-            return
+        entries = [entry for page in pages for entry in _entries(page, side.name)]
         first, head = (parse_head(cluster, pages[at]["head"] or {}, side.name) for at in (0, -1))
         latest = {entry.key: entry for entry in entries}.values()
         kept = [entry for entry in latest if not entry.removed or entry.stamp.nanotime > head.floor]
@@ -50,18 +46,8 @@ def read_entries(side: Side, client: AgentClient, cluster: str) -> None:
     raise UnreachableError(message, cure="compare files from `replicator snapshot export`")
 
 
-def _entries(page: Json, cluster: str, name: str) -> list[StatedEntry]:
+def _entries(page: Json, name: str) -> list[StatedEntry]:
     try:
-        if "raw" in page:
-            return parse_entries(map(readable_entry, page["raw"]), name)
-        return parse_entries((_without_value(row, cluster) for row in page["items"]), name)
+        return parse_entries(map(readable_entry, page["raw"]), name)
     except (KeyError, TypeError, ValueError, ProtocolError) as error:
         raise nonsense(name, "an entry cannot be decoded") from error
-
-
-def _without_value(row: Json, cluster: str) -> Json:
-    """Convert a change from an agent before 1.8, which reports neither ports nor values."""
-    element = [row["kind"], cluster, row["namespace"], row["service"]]
-    if row["kind"] == "endpoint":
-        element += [row["address"], None]
-    return row | {"element": element}

@@ -16,13 +16,11 @@ import typer
 from replicator.api.new_clusters import similar_cluster
 from replicator.api.schema.impact import WhatIf
 from replicator.cli import drain_connections, verdicts
-from replicator.cli.cluster_names import recognizing_zones
 from replicator.cli.drain_wait import wait_for
 from replicator.cli.impact import (
     impact_at,
     predict,
     report,
-    require_evacuation,
     result_of,
     unmoved_notes,
 )
@@ -67,10 +65,6 @@ from replicator.origins.decisions import (
 if TYPE_CHECKING:
     from replicator.cli.results import DecisionResult, ImpactResult
 
-_DELAY_REJECTED = (
-    "this agent is too old to accept a closing delay, so the drain closes no connections; "
-    "upgrade it, or repeat the command with another cluster's agent"
-)
 _WITHDRAWAL_TAKES_NAMES = "the StatefulSet members of a withdrawn cluster lose their DNS names"
 
 ClusterArgument = Annotated[
@@ -301,9 +295,6 @@ def drain(  # noqa: PLR0913 - the options of a command
         report(ctx, agent, what, output)
         return
     options = Options(agent, operator, reason, duration, output)
-    if evacuate:
-        with recognizing_zones(connect(agent), cluster):
-            require_evacuation(agent, cluster)
     setting = DRAINED_LAST if last else DRAINED
     outcome = submit(
         DRAIN,
@@ -316,15 +307,14 @@ def drain(  # noqa: PLR0913 - the options of a command
     )
     result = outcome.response
     spared = None if evacuate else cluster
-    closed = close_connections_after is None or outcome.delayed
-    if not closed:
-        result["notes"].append(_DELAY_REJECTED)
+    delayed = close_connections_after is not None
+    closed = True
     if wait:
-        closed &= _wait(result, agent, spared, seconds, delayed=outcome.delayed)
+        closed = _wait(result, agent, spared, seconds, delayed=delayed)
     else:
-        result["notes"] += drain_connections.forecast(agent, spared, delayed=outcome.delayed)
+        result["notes"] += drain_connections.forecast(agent, spared, delayed=delayed)
     impact = _check_moves(ctx, result, agent, what)
-    heading = _heading(what, result, impact, closed=closed or not wait)
+    heading = _heading(what, result, impact, closed=closed)
     if not wait:
         _show(outcome, heading, options)
         return

@@ -115,7 +115,7 @@ def diff(
 
     Lists the elements and operator decisions that the second adds, removes or changes, with both
     values. Exits 1 on any difference, except a change of the last 5 seconds that a running agent
-    has yet to receive. Otherwise exits 3 if an edited file or an old agent hides a part.
+    has yet to receive. Otherwise exits 3 if an edited file hides a part.
     """
     began = time.time_ns()
     first, second = _open(first_name, agent), _open(second_name, agent)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from dataclasses import asdict
 from typing import TYPE_CHECKING, cast
 
@@ -50,7 +50,6 @@ from replicator.diagnosis.reports import (
     unchecked,
 )
 from replicator.diagnosis.wording import names_of
-from replicator.errors import ReplicatorError
 from replicator.units import plural
 
 if TYPE_CHECKING:
@@ -62,14 +61,8 @@ _MAX_BESIDE_FAULTS = 3
 
 
 def _diagnose_all(agent: str) -> tuple[Reports, Coverage]:
-    """Diagnose every cluster, or only the local one if its agent is too old to forward queries."""
+    """Diagnose every cluster."""
     statuses = query_all(agent, lambda client: diagnosis_of(as_status(client.status())))
-    if statuses and not any(isinstance(status, Diagnosis) for status in statuses.values()):
-        with suppress(ReplicatorError, LookupError, TypeError, ValueError):  # Reported already.
-            direct = diagnosis_of(as_status(connect(agent).status()))
-            if any(finding.code == "agent_outdated" for finding in direct.findings):
-                local = {next(iter(statuses)): direct}
-                return local, coverage_of({**statuses, **local})
     return cross_checked(statuses), coverage_of(statuses)
 
 

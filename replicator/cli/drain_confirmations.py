@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from replicator.cli.old_agents import is_too_old, why_unanswered
 from replicator.errors import ReplicatorError
 from replicator.units import plural
 
@@ -73,15 +72,10 @@ class Confirmations:
         own = answers[self.relay]
         if isinstance(own, ReplicatorError):
             return False
-        if "received_by" in own:
-            return not self._remaining.isdisjoint(own["received_by"])
-        # Agents up to 1.10 report only on their configured peers, so the others cannot be required.
-        return self._remaining.isdisjoint(self._drain["untold"])
+        return not self._remaining.isdisjoint(own["received_by"])
 
     def _note_error(self, name: str, error: ReplicatorError) -> None:
-        if is_too_old(error):
-            self._skip(name, why_unanswered(error))
-        elif name == self.relay or (name in self._remaining and not self._has_spread):
+        if name == self.relay or (name in self._remaining and not self._has_spread):
             self.waiting[name] = error.message
         elif name not in self._responded:
             self._skip(name, error.message)

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, cast
 
 from replicator.cli.all_agents import ask_each
 from replicator.cli.drain_confirmations import Confirmations
-from replicator.cli.old_agents import is_too_old
 from replicator.console.output import connect, show_note
 from replicator.errors import ReplicatorError
 from replicator.units import listed
@@ -58,8 +57,6 @@ def _poll(agent: str, drain: TakenDecision, clusters: Collection[str], relay: st
         return cast("DrainProgress", connect(agent, name).drain_progress(query))
 
     first = ask_each((name for name in clusters if name == relay), ask)
-    if any(
-        isinstance(answer, ReplicatorError) and not is_too_old(answer) for answer in first.values()
-    ):
+    if any(isinstance(answer, ReplicatorError) for answer in first.values()):
         return first
     return first | ask_each((name for name in clusters if name != relay), ask)

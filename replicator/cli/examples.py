@@ -29,7 +29,6 @@ _ARGUMENTS = {
     "endpoints": ["endpoints shop/cart", "endpoints --cluster west -o json"],
     "watch": ["watch shop/cart"],
     "history": ["history -o wide", "history shop/cart", "history shop/cart/10.1.0.7 --at west"],
-    "policies": ["policies -o json"],
     "doctor": ["--context east doctor"],
     "explain": [
         "explain shop/cart",
@@ -51,7 +50,6 @@ _ARGUMENTS = {
     "forget": ["forget north --reason decommissioned --operator prod/operator"],
     "admit": ["admit north --operator prod/operator"],
     "shadow": ["--context east shadow"],
-    "prepare-rollback": ["--context east prepare-rollback --dry-run"],
     "export": ["export prometheus > targets.json", "export envoy shop/cart/http > cart.json"],
     "snapshot export": ["snapshot export --file before.json"],
     "snapshot show": ["snapshot show before.json -o wide"],

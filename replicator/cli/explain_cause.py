@@ -27,7 +27,7 @@ _MAX_QUERIES = 32
 
 def complete_cause(agent: str, document: ExplainResult) -> None:
     """Add what the other clusters' agents know about the service's opt-ins to an explanation."""
-    if "cause" not in document:  # The agent is too old to trace a service.
+    if document["unexplained"]:
         return
     silences = _silences(agent)
     heard = [cluster for cluster, seconds in silences.items() if seconds <= LATE_SECONDS]

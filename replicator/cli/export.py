@@ -40,13 +40,6 @@ def export(
         ),
     ] = None,
     agent: AgentOption = DEFAULT_ADDRESS,
-    at: Annotated[
-        str | None,
-        typer.Option(
-            metavar="CLUSTER",
-            help="Rejected, because agents do not forward routes. Use that cluster's --context.",
-        ),
-    ] = None,
 ) -> None:
     """Print the endpoints for Prometheus (file_sd_configs) or Envoy (EDS from a file).
 
@@ -55,7 +48,7 @@ def export(
     """
     from replicator.api.discovery import prometheus  # noqa: PLC0415  Slow to import.
 
-    client = connect(agent, at)
+    client = connect(agent)
     parts = (service or "").split("/", 2)
     chosen = selection(service and "/".join(parts[:2]), None)
     items: Iterable[Json] = _warning_of_unrouted(client.routed(chosen))
@@ -102,7 +95,7 @@ def _assignment(resource: str, items: Iterable[Json], local: str) -> Json:
     from replicator.api import eds  # noqa: PLC0415  Slow to import.
 
     items = list(items)
-    hosts = eds.routed_hosts(items, local)
+    hosts = eds.routed_hosts(items)
     default = eds.default_port(items, local)
     ports = sorted(eds.port_names(hosts))
     if len(ports) > 1:

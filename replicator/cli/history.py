@@ -108,9 +108,6 @@ def _routing_row(change: Json) -> Json:
 
 def _show_routing_extent(answer: Json) -> None:
     """Say how far back the routes and verdicts go."""
-    if "routes" not in answer:
-        say("This agent is too old to list failovers and verdicts; see its log and the Events.")
-        return
     if answer["routes"]["since"] is None:
         say("This agent has no route for the service, so it lists no failovers or verdicts.")
         return

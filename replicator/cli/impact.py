@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 import typer
 
 from replicator.api.client import nonsense
-from replicator.api.schema.impact import LOAD_BALANCER, LOAD_BALANCER_CAUSE, OUTAGE, WhatIf
+from replicator.api.schema.impact import OUTAGE, WhatIf
 from replicator.cli.all_agents import ask_each
 from replicator.cli.cluster_names import recognizing_zones
 from replicator.cli.impact_members import (
@@ -21,7 +21,6 @@ from replicator.cli.impact_members import (
     majority_notes,
 )
 from replicator.cli.impact_policies import check_moves, show_moves
-from replicator.cli.old_agents import is_too_old, why_unanswered
 from replicator.cli.verdicts import prediction_error
 from replicator.console.output import (
     DEFAULT_ADDRESS,
@@ -40,12 +39,12 @@ from replicator.console.output import (
 from replicator.console.policy_check import policies_json
 from replicator.console.suggestions import service_name, suggesting_services
 from replicator.diagnosis.family_findings import cannot_check, never_accepted
-from replicator.errors import CheckFailedError, InputError, ReplicatorError
+from replicator.errors import CheckFailedError, ReplicatorError
 from replicator.formats.routing import FamilyState
 from replicator.units import listed, plural
 
 if TYPE_CHECKING:
-    from replicator.api.schema.impact import Impact, ImpactRow
+    from replicator.api.schema.impact import Impact
     from replicator.cli.results import ImpactItem, ImpactResult, Unmoved
     from replicator.diagnosis.coverage import Unchecked
 
@@ -74,13 +73,6 @@ _POLL_SECONDS = 0.5
 _MOST_POLLS = 20
 
 
-def _corrected(row: ImpactRow) -> ImpactRow:
-    """Correct an agent of 1.8.0, which calls a load balancer lost although its targets stay."""
-    if (row["output"], row["effect"]) != (LOAD_BALANCER, "lost"):
-        return row
-    return {**row, "effect": "immovable", "after": row["before"], "cause": LOAD_BALANCER_CAUSE}
-
-
 def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[ImpactItem], bool]:
     """Return one cluster's affected services, and whether its failover would be automatic.
 
@@ -93,9 +85,7 @@ def impact_at(agent: str, cluster: str, what: WhatIf) -> tuple[list[ImpactItem],
         query = what._asdict() | {"last": int(what.last), "after": after}
         page = cast("Impact", client.impact(query))
         try:
-            impacts: list[ImpactItem] = [
-                {**_corrected(row), "clients_in": cluster} for row in page["items"]
-            ]
+            impacts: list[ImpactItem] = [{**row, "clients_in": cluster} for row in page["items"]]
             for row in impacts:
                 _order(row)
                 _cells(row)
@@ -157,7 +147,7 @@ def result_of(what: WhatIf, predictions: Predictions) -> ImpactResult:
     manual = list[str]()
     for name, answer in predictions.items():
         if isinstance(answer, ReplicatorError):
-            unchecked.append({"cluster": name, "reason": why_unanswered(answer)})
+            unchecked.append({"cluster": name, "reason": answer.message})
             continue
         rows, automatic = answer
         items += rows
@@ -174,17 +164,6 @@ def result_of(what: WhatIf, predictions: Predictions) -> ImpactResult:
         "complete": not unchecked,
         "no_automatic_failover": sorted(manual),
     }
-
-
-def require_evacuation(agent: str, cluster: str) -> None:
-    """Raise :class:`InputError` if the agent does not know evacuations."""
-    try:
-        connect(agent).drain_progress({"cluster": cluster, "order": 0})
-    except ReplicatorError as error:
-        if not is_too_old(error):
-            raise
-        cure = "upgrade it, use the agent of another cluster, or drain without --evacuate"
-        raise InputError("this agent is too old to accept an evacuation", cure=cure) from error
 
 
 def _cause(row: ImpactItem) -> str:
@@ -277,8 +256,7 @@ def _print_group(rows: list[ImpactItem]) -> None:
     first = rows[0]
     clients = ", ".join(dict.fromkeys(row["clients_in"] for row in rows))
     after = ", ".join(first["after"])
-    # An agent of 1.8.0 does not count a load balancer's targets.
-    if after and (first["output"] != LOAD_BALANCER or first["ready"]):
+    if after:
         after += f" ({_endpoints(rows)})"
     lines = {
         f"{first['effect']}: ": ", ".join(dict.fromkeys(map(service_name, rows))),

@@ -41,15 +41,6 @@ from replicator.formats import Json
 
 _SIGNS = {"add": "+", "remove": "-"}
 
-_POLICIES = (
-    c.Column("POLICY", lambda row: c.text(row.get("policy"))),
-    c.Column("CLUSTER", lambda row: c.text(row.get("cluster") or "all")),
-    c.Column("SERVICE", lambda row: c.text(row.get("service") or "all")),
-    c.Column("SETTING", lambda row: c.text(row.get("setting"))),
-    c.Column("BY", lambda row: c.text(row.get("by"))),
-    c.Column("ORDER", lambda row: c.text(row.get("order")), wide=True, right=True),
-)
-
 
 def _unchanged(rows: Sequence[c.Row]) -> Sequence[c.Row]:
     return rows
@@ -63,7 +54,7 @@ def _service_notes(client: AgentClient, items: list[Json]) -> list[str]:
 def _list_command(
     name: str,
     columns: Sequence[c.Column],
-    rows_of: Callable[[list[Json]], Sequence[c.Row]] = _unchanged,
+    rows_of: Callable[[list[Json]], Sequence[c.Row]],
 ) -> Callable[..., None]:
     def command(
         agent: AgentOption = DEFAULT_ADDRESS,
@@ -233,7 +224,5 @@ def register(app: typer.Typer) -> None:
     )
     for name, columns, rows_of, summary in commands:
         app.command(name, help=summary)(_list_command(name, columns, rows_of))
-    summary = "List the current drains, weights and stale policies. Deprecated: use history."
-    app.command("policies", help=summary)(_list_command("policies", _POLICIES))
     app.command("endpoints")(endpoints)
     app.command("watch")(watch)

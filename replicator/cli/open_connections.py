@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Literal, cast
 
 from replicator.api.client import AgentClient
-from replicator.cli.old_agents import is_too_old
 from replicator.diagnosis.finding import named
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
@@ -19,8 +18,6 @@ if TYPE_CHECKING:
 
 NO_NODE_AGENTS = "it has no node agents"
 NO_KUBERNETES = "directory mode closes no connections"
-TOO_OLD = "its agent is too old to close connections"
-_NO_DIRECT = "its agent is too old to count those of ingress controllers and headless clients"
 _COUNT_SECONDS = 12.0
 """Allows for a running count and the next one, each with a node that times out."""
 _POLL_SECONDS = 0.1
@@ -28,12 +25,7 @@ _POLL_SECONDS = 0.1
 
 def why_unable(client: AgentClient) -> str:
     """Return why a cluster cannot close connections, or an empty string. This starts no count."""
-    try:
-        return _obstacle(_query(client, {}))
-    except ReplicatorError as error:
-        if is_too_old(error):
-            return TOO_OLD
-        raise
+    return _obstacle(_query(client, {}))
 
 
 def _query(client: AgentClient, query: Json) -> CountedConnections:
@@ -54,27 +46,20 @@ def count(client: AgentClient, cluster: str = "", service: str = "") -> CountedC
         try:
             counted = _query(client, query | {"within_ms": int(waited * 1000)})
         except ReplicatorError as error:
-            old = is_too_old(error)
-            return _unknown(TOO_OLD if old else error.message, node_agents=False if old else None)
+            return _unknown(error.message, node_agents=None)
         if not counted["node_agents"]:
             return _unknown(_obstacle(counted), node_agents=False)
         if (
             counted["age_seconds"] is not None
             and counted["age_seconds"] <= time.monotonic() - began
         ):
-            if not counted.get("counts_direct"):
-                counted["uncounted"].append(_gap(_NO_DIRECT))
             return counted
         time.sleep(_POLL_SECONDS)
     return _unknown(f"its agent gave no count within {_COUNT_SECONDS:.0f} s", node_agents=True)
 
 
-def _gap(reason: str) -> Uncounted:
-    return {"nodes": None, "services": None, "reason": reason}
-
-
 def _unknown(reason: str, *, node_agents: bool | None) -> CountedConnections:
-    gap = _gap(reason)
+    gap: Uncounted = {"nodes": None, "services": None, "reason": reason}
     return {"node_agents": node_agents, "age_seconds": None, "items": [], "uncounted": [gap]}
 
 

@@ -1,7 +1,6 @@
 """The JSON that ``drain``, ``impact``, ``explain`` and ``doctor`` print.
 
-These commands add keys to the agents' responses, and scripts rely on them. The types describe this
-release: an older agent omits keys, so read those that it may lack with ``get``. Commands import
+These commands add keys to the agents' responses, and scripts rely on them. Commands import
 this module only for type checking, which keeps their start-up short.
 """
 
@@ -106,7 +105,7 @@ class FailedOptIn(ErrorText):
 class ExplainResult(Explanation, PolicyKeys, total=False):
     """The output of ``explain``. Its ``failed_opt_ins`` are :class:`FailedOptIn` rows.
 
-    ``complete`` and ``unchecked`` are absent if the agent is too old to trace a service.
+    ``complete`` and ``unchecked`` are absent if an internal error left the service ``unexplained``.
     """
 
     complete: bool

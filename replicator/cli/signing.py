@@ -15,7 +15,7 @@ from replicator.console.output import (
     connect,
 )
 from replicator.console.suggestions import suggesting_services
-from replicator.errors import CheckFailedError, InputError, PkiError, ProtocolError, RefusedError
+from replicator.errors import InputError, PkiError, ProtocolError, RefusedError
 from replicator.formats import Json
 from replicator.origins.decisions import (
     ADMITTED,
@@ -64,8 +64,6 @@ class DecisionOutcome(NamedTuple):
     """The agent's response, which describes the decision now in effect."""
     before: list[Json]
     """The decisions that previously applied to the same cluster."""
-    delayed: bool = False
-    """Whether the agent accepted a closing delay with the drain."""
 
 
 class _Operator(NamedTuple):
@@ -187,31 +185,15 @@ def submit(
     rows += [row for row in client.items("history") if not row["chain"]]  # unsigned ones
     wanted = outdoing(wanted, last)
     with suggesting_services(client, service), recognizing_zones(client, cluster):
-        delayed = close_after is not None and _delay_closing(client, wanted, operator, close_after)
+        if close_after is not None:
+            _extend(client, wanted, operator, CLOSE, close_after)
         if evacuate:
             _extend(client, wanted, operator, EVACUATE, EVACUATED)
         signed = described(wanted.signed(operator.signer))
         # `admit` has checked the name, or the operator has confirmed it.
         response = cast("DecisionResult", client.decide(signed, confirmed=setting == ADMITTED))
-    if until and not (response["holds"] or wanted.only_undoes):  # Agents up to 1.9 accept it.
-        raise CheckFailedError(
-            "the decision has already ended by the agent's clock, so the default setting applies",
-            cure="check your clock, and repeat the command with a longer --for or without it",
-            code="clock_off",
-        )
     before = [row for row in rows if row["cluster"] == cluster and row["in_force"]]
-    return DecisionOutcome(response, before, delayed)
-
-
-def _delay_closing(client: AgentClient, drain: Decision, operator: _Operator, delay: str) -> bool:
-    """Submit a closing delay. Return False if the agent is too old to accept one."""
-    try:
-        _extend(client, drain, operator, CLOSE, delay)
-    except InputError as error:
-        if "not a valid decision" not in error.message:
-            raise
-        return False
-    return True
+    return DecisionOutcome(response, before)
 
 
 def _extend(

@@ -102,7 +102,7 @@ def _probes_line(routing: Json) -> list[tuple[str, str]]:
 
 
 def _traffic_lines(status: Json, causes: Sequence[_Cause]) -> list[tuple[str, str]]:
-    """Describe client impact. Standby agents and older releases report none."""
+    """Describe client impact. A standby reports none."""
     if not (routing := status.get("routing")):
         return []
     counts = [

@@ -26,9 +26,8 @@ class Sources:
 
     def __init__(self, config: Config, local: Callable[[ServiceKey], LocalService]) -> None:
         self.writer = f"{config.clusterset}/{config.cluster}"
-        self._adopts = config.target.mode == "mcs"
         self._shadow = config.target.mode == "shadow"
-        self.writes_slices = config.target.mode in ("mcs", "endpointslices")
+        self.writes_slices = config.target.mode == "mcs"
         """Whether the chart lets the agent write EndpointSlices in every namespace."""
         self.local = local
         self.index = CompanionIndex()
@@ -65,7 +64,7 @@ class Sources:
         """
         if observed["metadata"].get("deletionTimestamp") is not None:
             return False
-        return self._adopts or self.has_written(observed)
+        return self.writes_slices or self.has_written(observed)
 
     def has_written(self, observed: Manifest) -> bool:
         """Whether a companion bears the mark of this cluster's agent."""

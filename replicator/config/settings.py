@@ -6,7 +6,7 @@ Some components define their own settings class, which :class:`Config` embeds.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from ipaddress import ip_network
 from pathlib import Path
@@ -34,7 +34,6 @@ from clusters.names import DNS_LABEL
 from clusters.settings import ExportMode, NamespaceFilter
 from crdt.stamp import MAX_LABEL, is_label
 from replicator.api.address import Address, TcpAddress, UnixAddress, is_loopback, parse_address
-from replicator.config.compat import DIRECTORY_LEASE, ENDPOINTSLICES, OWN_PEER, ignored_limits
 from replicator.errors import InputError
 from replicator.protocol.identity import is_trust_domain
 from replicator.routing.staleness import Rule
@@ -181,12 +180,11 @@ def _one_error(value: object, validate: ValidatorFunctionWrapHandler) -> object:
 class Target(Section):
     """The destination of endpoints imported from other clusters."""
 
-    mode: Literal["mcs", "directory", "shadow", "none", "endpointslices"] | None = None
+    mode: Literal["mcs", "directory", "shadow", "none"] | None = None
     """How to write imported endpoints: `mcs` (global Services, and ServiceImports if the
     Multi-Cluster Services CRDs are installed), `directory`, `shadow` (compare with existing
     EndpointSlices without writing) or `none`. Defaults to `mcs` for a Kubernetes source, otherwise
-    to `directory` if `target.path` is set, otherwise to `none`. The deprecated `endpointslices`
-    writes plain EndpointSlices for every remote Service."""
+    to `directory` if `target.path` is set, otherwise to `none`."""
     path: Path | None = None
     """Output directory in `directory` mode, which ignores routing policy, and in `mcs` mode with a
     `directory` source. In `shadow` mode, a directory to compare with instead of the cluster."""
@@ -218,13 +216,10 @@ class Lease(Section):
 
     enabled: bool = False
     """Enable leader election, so that a cluster can run several agents. Must be the same for all of
-    them. Needs a `kubernetes` source; with a `directory` source it is deprecated and only makes
-    further agents wait for a file lock."""
+    them. Needs a `kubernetes` source."""
     namespace: Label = "replicator-system"
     """Namespace of the Lease and of the checkpoint ConfigMap `replicator-CLUSTER-state`, which is
     also written without a Lease. The namespace must exist."""
-    name: Label | None = None
-    """Name of the Lease object. Defaults to `replicator-CLUSTER`."""
     takeover_after: Annotated[float, seconds("2500ms", "10m")] = LeaseTiming().takeover_after
     """A standby takes over when the leader has neither answered yes nor renewed the Lease for this
     long. A leader that is merely silent gets one more second. At most `duration`."""
@@ -360,7 +355,6 @@ class Config(Section):
     guard: Guard = Field(default_factory=Guard)
     lease: Lease = Field(default_factory=Lease)
     limits: Bounds = Field(default_factory=Bounds)
-    _lists_itself: bool = False
 
     @property
     def domain(self) -> str:
@@ -379,16 +373,6 @@ class Config(Section):
         is_used = form == "directory" or (form == "mcs" and self.source.kind == "directory")
         return self.target.path if is_used else None
 
-    def deprecations(self) -> Iterator[str]:
-        """Yield a warning for each deprecated setting in use."""
-        yield from ignored_limits(self.limits)
-        if self.target.mode == "endpointslices":
-            yield ENDPOINTSLICES
-        if self.lease.enabled and self.source.kind == "directory":
-            yield DIRECTORY_LEASE
-        if self._lists_itself:
-            yield OWN_PEER
-
     @model_validator(mode="after")
     def _derived(self) -> Self:
         """Fill in the defaults that depend on other settings."""
@@ -396,9 +380,5 @@ class Config(Section):
         if self.source.kind == "kubernetes":
             mode = "mcs"
         target = self.target.model_copy(update={"mode": self.target.mode or mode})
-        peers = tuple(
-            peer for peer in self.peers if peer.cluster != self.cluster or not self.lease.enabled
-        )
-        self._lists_itself = peers != self.peers
         region = self.region or self.cluster
-        return self.model_copy(update={"region": region, "target": target, "peers": peers})
+        return self.model_copy(update={"region": region, "target": target})

@@ -35,7 +35,7 @@ _NAMES = 5
 _INTERNAL = "an internal error; see `replicator doctor`"
 _NO_DIRECT = (
     "its node agent does not count the connections of ingress controllers and headless clients, "
-    f"because it is older than 1.8 or they lead to more than {MAX_ROWS} destinations"
+    f"because they lead to more than {MAX_ROWS} destinations"
 )
 
 

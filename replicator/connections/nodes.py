@@ -120,7 +120,7 @@ class NodeAgents:
             query = {"to": connects.name(endpoint)}
             if full_handshake:
                 query[connects.FULL_HANDSHAKE] = "true"
-            # The census reports a node agent that fails. One of release 1.4 responds with 404.
+            # The census reports a node agent that fails.
             with suppress(aiohttp.ClientError, OSError, ValueError):
                 async with (
                     Deadline(self._clock, self._clock.monotonic() + _TIMEOUT_SECONDS),

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import suppress
 
 from replicator.api.client import AgentClient
 from replicator.api.views import Selection
 from replicator.console import tables as c
-from replicator.errors import InputError, ReplicatorError
+from replicator.errors import ReplicatorError
 from replicator.formats import Json
 
 Listed = Collection[tuple[str, str]]
@@ -45,9 +44,8 @@ def listing_notes(client: AgentClient, chosen: Selection, listed: Listed) -> lis
     clusters = {cluster for cluster, _ in listed}
     notes = [*_silent(status.get("clusters") or (), chosen.cluster), *_decided(client, listed)]
     if chosen.service and listed:
-        with suppress(InputError):  # Release 0.1 explains nothing.
-            explanation = client.explain(str(chosen.namespace), chosen.service, None)
-            notes += _unused(explanation, clusters)
+        explanation = client.explain(str(chosen.namespace), chosen.service, None)
+        notes += _unused(explanation, clusters)
     else:
         notes += _avoided(status.get("routing") or {}, clusters)
     return notes

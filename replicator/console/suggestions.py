@@ -70,10 +70,8 @@ def no_endpoint(
     cure = "see the notes in the output"
     if explanation is None:
         cure = f"see replicator explain {service}"
-        explanation = {}
-        with suppress(InputError):  # release 0.1 has no such query
-            namespace, _, name = service.partition("/")
-            explanation = client.explain(namespace, name, None)
+        namespace, _, name = service.partition("/")
+        explanation = client.explain(namespace, name, None)
     if not explanation.get("service_exists"):
         rows = client.items("services")
         known = any(service_name(row) == service for row in rows)

@@ -29,7 +29,7 @@ from replicator.routing.name_claims import Listing, NameClaims
 _MOST_RECORDED = 256
 """Limits the annotation to about 48 KiB. A new agent leaves further names as they are written."""
 _SETTLED = "names:"
-"""Starts the key of a cluster's other names. Version 1.7 skips keys that are not hostnames."""
+"""Starts the key of a cluster's other names."""
 
 
 class Named(NamedTuple):

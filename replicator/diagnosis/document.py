@@ -1,14 +1,13 @@
-"""Gives typed access to the status document of an agent of any release.
+"""Gives typed access to the status document of an agent.
 
-The types describe what this release sends. An older agent omits keys, even required ones, so read
-those that it may lack with ``get``. Nothing is validated: a malformed document raises where it is
-read. Diagnosis imports the types only for type checking, which keeps the CLI's start-up short.
+Nothing is validated: a malformed document raises where it is read. A standby omits some sections.
+Diagnosis imports the types only for type checking, which keeps the CLI's start-up short.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, NotRequired, cast
+from typing import TYPE_CHECKING, Any, cast
 
 if TYPE_CHECKING:
     from replicator.formats.errors import ErrorText
@@ -23,9 +22,9 @@ if TYPE_CHECKING:
         key: str
 
     class StatusResponse(Status):
-        """A status with the findings that its agent has derived. Release 0.1 sends none."""
+        """A status with the findings that its agent has derived."""
 
-        findings: NotRequired[list[FindingRow]]
+        findings: list[FindingRow]
 
 
 def as_status(document: Mapping[str, Any]) -> StatusResponse:
@@ -34,7 +33,7 @@ def as_status(document: Mapping[str, Any]) -> StatusResponse:
 
 
 def routing_of(status: Status) -> RoutingStatus:
-    """Return a status document's ``routing`` section; empty if a standby or old agent sent none."""
+    """Return a status document's ``routing`` section; empty if the agent sent none."""
     return status.get("routing") or cast("RoutingStatus", {})
 
 

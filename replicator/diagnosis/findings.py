@@ -1,8 +1,7 @@
 """Derives findings and notices from a status document, for the page, ``status`` and ``doctor``.
 
 Findings set the exit status: 0 for a warning, 1 for a fault, 4 if a peer rejects this agent.
-Notices describe routing that may be intended, such as a drain. Missing keys count as unknown, so
-documents from older agents can be assessed.
+Notices describe routing that may be intended, such as a drain. Missing keys count as unknown.
 """
 
 from __future__ import annotations
@@ -13,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from clusters.problem import Code, Problem
 from replicator.diagnosis.codes import Trait, rule_of
-from replicator.diagnosis.compat import problem_of
 from replicator.diagnosis.document import as_status, has_source_directory, routing_of
 from replicator.diagnosis.finding import (
     CHECK_FAILED,
@@ -182,14 +180,14 @@ def _all(status: Status) -> Iterator[Finding]:
     rows = status.get("clusters") or []
     known = {row.get("cluster") for row in rows if row.get("state") in {"lagging", "stale"}}
     for peer in status.get("peers") or []:
-        error = problem_of(peer.get("last_error"), status)
+        error = Problem.from_json(peer.get("last_error") or {})
         link = _of_link(peer, error, is_known=peer.get("cluster") in known)
         for finding in tuple(link) or _of_peer(peer):
             explained.add(peer.get("cluster"))
             named = named or finding.code in {"digests_differ", "late", "silent", "not_publishing"}
             yield replace(finding, about=peer.get("cluster"))
     paths = routing_of(status).get("paths") or []
-    never_worked = {path["cluster"] for path in paths if path.get("never_worked")}
+    never_worked = {path["cluster"] for path in paths if path["never_worked"]}
     for cluster in status.get("clusters") or []:
         for finding in _of_cluster(cluster, explained, never_worked):
             yield replace(finding, about=cluster.get("cluster"))
@@ -210,7 +208,7 @@ def _of_problems(status: Status) -> Iterator[Finding]:
     assessed = (row for row in reported if row.get("exit_status") == 0)
     harmless = {(row.get("code"), row.get("message")) for row in (*warnings, *assessed)}
     for row in (*(status.get("problems") or []), *warnings):
-        problem = problem_of(row, status)
+        problem = Problem.from_json(row)
         severity = 0 if (problem.code, problem.message) in harmless else CHECK_FAILED
         yield replace(
             Finding(**asdict(problem)), code=problem.code or "problem", exit_status=severity
@@ -325,7 +323,7 @@ def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
     yield from _of_paths(status, silent)
     yield from of_mtu(status)
     for warning in routing.get("warnings") or []:
-        if warning["reason"] in TRACED_WARNINGS and "traces" in status:
+        if warning["reason"] in TRACED_WARNINGS:
             continue
         message = f"{named(warning['services'])}: {warning['message'].removesuffix('.')}"
         facts = Facts(harm=Harm.FAILING, services=Sample.of(warning["services"]))
@@ -463,9 +461,6 @@ def with_findings(status: Status) -> Json:
 
 def findings_of(document: StatusResponse) -> list[Finding]:
     """Parse the findings of a status response, ignoring keys that newer agents add."""
-    if "findings" not in document and "agent" in document:  # release 0.1
-        message = "this agent runs an old release that cannot connect to current agents"
-        return [*assess(document), Finding("agent_outdated", message, "upgrade all agents")]
     return [
         Finding(
             **asdict(Problem.from_json(row)),

@@ -85,7 +85,7 @@ def _services(members: list[Observation]) -> Iterator[Sample]:
 def stranded_by_drain(cluster: str, reports: Reports) -> Sample | None:
     """Return the services whose clients would have nowhere to go if this cluster were drained.
 
-    Return None if another cluster's agent did not answer or cannot tell.
+    Return None if another cluster's agent did not answer or does not probe it.
     """
     samples = []
     for name, view in reports.items():

@@ -140,9 +140,9 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
     message += f"probes {whose}time out, at endpoints that answer at other times; "
     cure = f"check the links to {cluster}, and the load and conntrack tables of the nodes; "
     cure += "the loss may be at either end of the path"
-    kept = Sample.of(loss.get("kept"))
-    crowded = Sample.of(loss.get("crowded"))
-    if (overloaded := Sample.of(loss.get("overloaded"))).size:
+    kept = Sample.of(loss["kept"])
+    crowded = Sample.of(loss["crowded"])
+    if (overloaded := Sample.of(loss["overloaded"])).size:
         message += f"traffic stays, because the other pods of {overloaded.listed()} time out too, "
         message += "or did in the last two minutes, which suggests overload"
         cure = "add pods to those services, or reduce their load; if the timeouts remain, "
@@ -151,9 +151,7 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
         message += f"it stays in use for {kept.listed()}, because the other clusters have too "
         message += "few endpoints that answer reliably" if crowded.size else "few endpoints"
     elif loss["set_aside"]:
-        # Agents up to 1.6 do not say whether any service stays.
-        where = "" if "kept" in loss else " where the other clusters can take its load"
-        message += f"new connections avoid it{where}"
+        message += "new connections avoid it"
         cure += f"; {RETURNS}"
     else:
         message += "traffic moves only from 30%"
@@ -177,21 +175,21 @@ def _of_blocked_path(path: PathRow, *, kubernetes: bool) -> Finding:
     a fault only while some clients have nowhere else to go.
     """
     name = path["cluster"]
-    at_risk = path.get("at_risk")
+    at_risk = path["at_risk"]
     cure = f"if clients cannot reach {name} either, add routes"
-    if path.get("refused"):
+    if path["refused"]:
         cure = refusal_cure(f"in {name}")
     elif kubernetes:
         cure += " or set source.advertise to nodes there, which headless Services cannot use"
     if kubernetes:
         cure += f" ({NODE_PORT_HINT})"
     cure += f"; if only the agent is blocked, allow it or list {name} in probes.exclude"
-    if path.get("never_worked"):
+    if path["never_worked"]:
         cure += f"; {name} is {NEVER_WORKED}"
-    elif path.get("unanswered"):
+    elif path["unanswered"]:
         cure += f"; under affinity local, {name} comes last unless a failover list names it"
     facts = Facts(name)
-    if (served := Sample.of(path.get("serves"))).size:
+    if (served := Sample.of(path["serves"])).size:
         facts = Facts(name, harm=Harm.AT_RISK, services=served)
     if at_risk and at_risk["count"]:
         message = f"{named(at_risk)}: clients depend on {name}, but none of its endpoints has "
@@ -200,7 +198,7 @@ def _of_blocked_path(path: PathRow, *, kubernetes: bool) -> Finding:
     message = f"automatic failover is off for {name}: {path['detail']}"
     if served.size:
         message += f"; it gets traffic of {named(path['serves'])}, which may be failing"
-    if not path.get("never_worked"):
+    if not path["never_worked"]:
         cure += "; until a probe succeeds, an outage there moves no traffic"
     return Symptom("path_unverified", message, cure, key=name, facts=facts)
 
@@ -210,13 +208,13 @@ def _of_unreachable_path(path: PathRow, *, kubernetes: bool) -> Finding:
     since = f" since {moment(int(path['since']))}" if path["since"] else ""
     message = f"cluster {name}: pods unreachable{since}: {path['detail']}"
     cure = rule_of("cluster_unreachable").step.format(name)
-    if path.get("recovering"):
+    if path["recovering"]:
         cure = "no action is needed; repeated outages lengthen this delay"
-    elif path.get("cause") == "refused":
+    elif path["cause"] == "refused":
         cure = refusal_cure(f"in {name}") + (f"; {NODE_PORT_HINT}" if kubernetes else "")
     facts = Facts(name, int(path["since"] or 0), detail=str(path["detail"]))
-    reason = str(path.get("cause") or "")
-    facts = facts._replace(recovering=bool(path.get("recovering")), refused=reason == "refused")
+    reason = path["cause"]
+    facts = facts._replace(recovering=bool(path["recovering"]), refused=reason == "refused")
     return Symptom("cluster_unreachable", message, cure, about=name, reason=reason, facts=facts)
 
 
@@ -234,14 +232,14 @@ def of_path(path: PathRow, *, kubernetes: bool) -> Iterator[Finding]:
         yield _of_unreachable_path(path, kubernetes=kubernetes)
     elif path["blocked"]:
         yield _of_blocked_path(path, kubernetes=kubernetes)
-    if loss := path.get("packet_loss"):
-        yield of_packet_loss(path["cluster"], loss, path.get("serves"))
-    if (unprobed := Sample.of(path.get("unprobed"))).size:
+    if loss := path["packet_loss"]:
+        yield of_packet_loss(path["cluster"], loss, path["serves"])
+    if (unprobed := Sample.of(path["unprobed"])).size:
         yield _of_unprobed(path["cluster"], unprobed)
-    if nodes := path.get("unreachable_nodes"):
+    if nodes := path["unreachable_nodes"]:
         yield _of_nodes(path["cluster"], nodes)
     yield from (_of_zone(path["cluster"], row) for row in path.get("unreachable_zones") or [])
-    yield from (of_services(path["cluster"], row) for row in path.get("failing_services") or [])
+    yield from (of_services(path["cluster"], row) for row in path["failing_services"])
     yield from (of_family(path["cluster"], row) for row in path.get("unverified_families") or [])
 
 

@@ -42,14 +42,14 @@ class Diagnosis:
     """The clusters whose pods accept its probes."""
     serves: Mapping[str, Sample] = field(default_factory=dict)
     """The services whose clients go to each remote cluster."""
-    without_alternative: Mapping[str, Sample | None] = field(default_factory=dict)
-    """Those that could go nowhere else; None if the agent is too old to say."""
+    without_alternative: Mapping[str, Sample] = field(default_factory=dict)
+    """Those that could go nowhere else."""
     answering: frozenset[str] = frozenset()
     """The reached clusters in which some pods are known not to be failing their probes."""
     relayed: frozenset[str] = frozenset()
     """The clusters that it hears from, but is not meant to connect to."""
     unexported: Mapping[str, Trace | None] | None = None
-    """Why it does not export each service that only others export; None if it is too old."""
+    """Why it does not export each service that only others export; None for a standby."""
     tls: TlsFacts = field(default_factory=TlsFacts)
     drain_leaves: Mapping[str, Remainder] = field(default_factory=dict)
     """The worst case for each cluster whose drain would leave a service too few endpoints."""
@@ -87,12 +87,9 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
         notices_of(status),
         frozenset(str(row.get("cluster")) for row in peers if row.get("state") == "connected"),
         reached,
-        {name: Sample.of(row.get("serves")) for name, row in paths.items()},
-        {
-            name: Sample.of(row["without_alternative"]) if "without_alternative" in row else None
-            for name, row in paths.items()
-        },
-        answering=frozenset(name for name in reached if paths[name].get("suspect") is False),
+        {name: Sample.of(row["serves"]) for name, row in paths.items()},
+        {name: Sample.of(row["without_alternative"]) for name, row in paths.items()},
+        answering=frozenset(name for name in reached if not paths[name]["suspect"]),
         relayed=frozenset(str(row.get("cluster")) for row in fresh) - chosen,
         unexported=unexported_of(status),
         tls=tls_facts(status),
@@ -102,7 +99,7 @@ def diagnosis_of(status: StatusResponse) -> Diagnosis:
         drain_leaves={
             name: Remainder(str(left["service"]), int(left["endpoints"]), int(left["of"]))
             for name, row in paths.items()
-            if (left := row.get("drain_leaves"))
+            if (left := row["drain_leaves"])
         },
     )
 

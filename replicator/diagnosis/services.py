@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 from clusters.fairness import names_in_turns
 from clusters.problem import Code
-from replicator.diagnosis.compat import unserved_of
 from replicator.diagnosis.document import routing_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
 from replicator.diagnosis.steps import Step, Trace, not_exported, with_export_cause
@@ -26,12 +25,10 @@ Unexported = Mapping[str, Mapping[str, Trace | None]]
 
 def of_traces(status: Status) -> Iterator[Finding]:
     """Report the services whose clients have no endpoint, or that cannot fail over."""
+    if not (traces := status.get("traces")):  # A standby has none.
+        return
     routes = routing_of(status).get("affected") or []
     empty = [route for route in routes if route["outcome"] == "no_endpoints"]
-    if not (traces := status.get("traces")):
-        for route in empty:
-            yield _unserved(unserved_of(route), Sample.of(route["services"]), int(route["since"]))
-        return
     dated = (route for route in empty if route.get("since_is_start", True))
     times = {name: int(route["since"]) for route in dated for name in route["services"]["names"]}
     for row in traces["unserved"]:
@@ -65,7 +62,7 @@ def _unserved(trace: Trace, services: Sample, since_ns: int) -> Finding:
 
 
 def unexported_of(status: Status) -> dict[str, Trace | None] | None:
-    """Return why each of a cluster's Services is not exported; None for an older agent."""
+    """Return why each of a cluster's Services is not exported; None for a standby."""
     if not (traces := status.get("traces")):
         return None
     return {

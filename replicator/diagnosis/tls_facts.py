@@ -41,7 +41,7 @@ class Rejection(NamedTuple):
 class TlsFacts:
     """One agent's TLS state: its trusted CAs, failed handshakes and clock readings.
 
-    All fields are empty for agents up to release 1.5.
+    All fields are empty for a standby.
     """
 
     bundle: frozenset[str] = frozenset()

@@ -149,9 +149,9 @@ class PacketLoss(TypedDict):
     since: str
     set_aside: bool
     only: ServiceSample
-    overloaded: NotRequired[ServiceSample]
-    kept: NotRequired[ServiceSample]
-    crowded: NotRequired[ServiceSample]
+    overloaded: ServiceSample
+    kept: ServiceSample
+    crowded: ServiceSample
 
 
 class Remainder(TypedDict):
@@ -184,25 +184,25 @@ class PathRow(TypedDict):
     state: str
     since: str | None
     detail: str
-    cause: NotRequired[str]
+    cause: str
     blocked: bool
-    unanswered: NotRequired[bool]
+    unanswered: bool
     """The cluster has never accepted a probe, so failover prefers those that have."""
-    never_worked: NotRequired[bool]
+    never_worked: bool
     """It is also stale and was never heard alive, so it is a last resort under any stale policy."""
-    refused: NotRequired[bool]
+    refused: bool
     recovering: bool
     serves: ServiceSample
     at_risk: ServiceSample
-    without_alternative: NotRequired[ServiceSample]
-    suspect: NotRequired[bool]
-    unprobed: NotRequired[ServiceSample]
+    without_alternative: ServiceSample
+    suspect: bool
+    unprobed: ServiceSample
     unreachable_zones: list[UnreachableZone]
-    unreachable_nodes: NotRequired[UnreachableNodes | None]
-    failing_services: NotRequired[list[FailingServices]]
+    unreachable_nodes: UnreachableNodes | None
+    failing_services: list[FailingServices]
     unverified_families: NotRequired[list[UnverifiedFamily]]
-    packet_loss: NotRequired[PacketLoss | None]
-    drain_leaves: NotRequired[Remainder | None]
+    packet_loss: PacketLoss | None
+    drain_leaves: Remainder | None
 
 
 class Members(TypedDict):

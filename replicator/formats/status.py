@@ -28,7 +28,6 @@ class ClusterRow(TypedDict):
     """A cluster's replicated state and its freshness at this agent."""
 
     cluster: str
-    shard: int  # deprecated, always 0
     region: str | None
     self: bool
     state: str
@@ -180,4 +179,4 @@ class Status(TypedDict):
     node_agents: NotRequired[bool]
     standby: NotRequired[StandbyRow | None]
     problems: list[ErrorText]
-    warnings: NotRequired[list[ErrorText]]
+    warnings: list[ErrorText]

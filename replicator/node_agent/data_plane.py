@@ -19,7 +19,7 @@ from replicator.node_agent.kube_proxy import KubeProxy
 from replicator.node_agent.system import HostError
 
 BYPASS = "connections can bypass kube-proxy's iptables or nftables rules"
-"""Ends every obstacle that another data plane causes, also in the reports of earlier releases."""
+"""Ends every obstacle that another data plane causes."""
 BYPASS_CURE = (
     "node agents need kube-proxy in iptables or nftables mode; on another data plane, give clients "
     "keepalives and a maximum connection age, and if that one was removed, delete its interface"

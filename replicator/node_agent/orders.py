@@ -1,14 +1,10 @@
 """The format in which the agent tells node agents which connections to close.
 
-The agent writes two ConfigMap entries of compressed JSON with the same ``issued_ns``:
+The agent writes a ConfigMap entry of compressed JSON. A reader ignores unknown fields and skips an
+order with an unknown ``cause``, so an order that the previous release's node agents must not carry
+out needs a new cause. An order without ``direct_except`` closes no direct connection.
 
-- Version 2 names its fields. A reader ignores unknown fields and skips an order with an unknown
-  ``cause``, so an order that older node agents must not carry out needs a new cause. Revision 2
-  adds ``direct_except`` and ``agents``. An order without the first closes no direct connection.
-- Version 1 is for the node agents of release 1.3, which reject any change to its rows. It omits
-  narrow outages, because those node agents do not test a connection before they close it.
-
-``tests/data/orders`` pins both versions.
+``tests/data/orders`` pins the format.
 """
 
 from __future__ import annotations
@@ -17,33 +13,24 @@ import gzip
 import io
 import zlib
 from collections.abc import Mapping
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 import orjson
 
 KEY = "orders-2.json.gz"
-KEY_V1 = "orders.json.gz"
-"""The entries in the ConfigMap's ``binaryData``."""
+"""The entry in the ConfigMap's ``binaryData``."""
+_KEY_V1 = "orders.json.gz"
+"""Written empty, because a 1.14 node agent would prefer what a 1.14 leader left there."""
+_VERSION = 2
 MAX_BYTES = 2 << 20
 """The limit of the orders' values before compression, which bounds a node agent's memory."""
 MAX_STORED_BYTES = 700 << 10
-"""The limit of both entries together, which leaves room for others in a ConfigMap's 1 MiB."""
+"""The limit of the compressed entry, which leaves room for others in a ConfigMap's 1 MiB."""
 VALID_SECONDS = 45.0
 """Node agents ignore a document that the agent has not renewed for this long."""
 _PLANNED = "planned"
 _OUTAGE = "outage"
 _NARROW_OUTAGE = "narrow_outage"
-_V1_COLUMNS = (
-    "namespace",
-    "service",
-    "cluster",
-    "port_name",
-    "protocol",
-    "port",
-    "outage",
-    "probe",
-    "since_ns",
-)
 _T = TypeVar("_T")
 
 
@@ -92,35 +79,25 @@ class Document(NamedTuple):
     """The addresses of the agents' pods, whose direct connections are probes."""
 
 
-class _Entry(NamedTuple):
-    issued_ns: int
-    rows: list[Any]
-    nodes: int
-    agents: frozenset[str] = frozenset()
-
-
 def encode(document: Document) -> dict[str, bytes]:
     """Return the ConfigMap entries."""
-
-    def entry(version: int, **fields: object) -> bytes:
-        text = orjson.dumps({"version": version, "issued_ns": document.issued_ns, **fields})
-        return gzip.compress(text, compresslevel=6, mtime=0)
-
-    wide = (order for order in document.orders if order.frontends and not order.target.narrow)
-    rows = list(map(_fields_of, document.orders))
-    agents = sorted(document.agents)
-    return {
-        KEY: entry(2, revision=2, nodes=document.nodes, agents=agents, orders=rows),
-        KEY_V1: entry(1, orders=list(map(_v1_row, wide))),
+    fields = {
+        "version": _VERSION,
+        "issued_ns": document.issued_ns,
+        "revision": 2,
+        "nodes": document.nodes,
+        "agents": sorted(document.agents),
+        "orders": list(map(_fields_of, document.orders)),
     }
+    return {KEY: gzip.compress(orjson.dumps(fields), compresslevel=6, mtime=0), _KEY_V1: b""}
 
 
 def encode_fitting(document: Document) -> tuple[dict[str, bytes], int]:
     """Encode the first orders within the size limits, and return how many are left out."""
     count = size = 0
     for order in document.orders:
-        # The shorter row is measured, and `expand` allows for the names of the fields.
-        size += len(orjson.dumps([*_v1_row(order), *_direct_field(order).values()]))
+        # `expand` allows for the names of the fields.
+        size += len(orjson.dumps(list(_fields_of(order).values())))
         count += size < MAX_BYTES
     while True:
         entries = encode(document._replace(orders=document.orders[:count]))
@@ -154,11 +131,6 @@ def _direct_field(order: Order) -> dict[str, object]:
     return {"direct_except": sorted(order.addresses - order.direct)} if order.direct else {}
 
 
-def _v1_row(order: Order) -> list[object]:
-    columns = [getattr(order.target, name) for name in _V1_COLUMNS]
-    return [columns, order.frontends, sorted(order.addresses)]
-
-
 def expand(data: bytes) -> bytes:
     """Decompress an entry, or raise ValueError."""
     try:
@@ -170,42 +142,22 @@ def expand(data: bytes) -> bytes:
 
 def decode(entries: Mapping[str, bytes]) -> Document:
     """Parse the entries of the ConfigMap, or raise ValueError."""
+    if not entries.get(KEY):
+        return Document()
     try:
-        issued_ns, rows, nodes, agents = _current(entries)
+        fields = orjson.loads(expand(entries[KEY]))
+        if _typed(fields["version"], int) != _VERSION:
+            raise ValueError(f"format version {fields['version']} needs a newer node agent")
+        rows = _typed(fields["orders"], list)
         known = (row for row in rows if row["cause"] in {_PLANNED, _OUTAGE, _NARROW_OUTAGE})
-        return Document(issued_ns, tuple(map(_order_of, known)), nodes, agents)
+        return Document(
+            _typed(fields["issued_ns"], int),
+            tuple(map(_order_of, known)),
+            _typed(fields["nodes"], int),
+            _addresses(fields["agents"]),
+        )
     except (LookupError, TypeError) as error:
         raise ValueError(f"the entry is malformed: {error!r}") from error
-
-
-def _current(entries: Mapping[str, bytes]) -> _Entry:
-    """Return the newest version that the last write included.
-
-    A 1.3 leader rewrites version 1 and leaves version 2 behind. Its clock may be behind its
-    predecessor's, so any difference between the two times marks version 2 as stale.
-    """
-    old = _opened(entries[KEY_V1], 1) if entries.get(KEY_V1) else None
-    new = _opened(entries[KEY], 2) if entries.get(KEY) else None
-    if old is None or (new is not None and new.issued_ns == old.issued_ns):
-        return new or _Entry(0, [], 0)
-    return old._replace(rows=[_named(row) for row in old.rows])
-
-
-def _opened(data: bytes, version: int) -> _Entry:
-    fields = orjson.loads(expand(data))
-    if _typed(fields["version"], int) != version:
-        raise ValueError(f"format version {fields['version']} needs a newer node agent")
-    nodes = _typed(fields.get("nodes", 0), int)
-    agents = _addresses(fields.get("agents", []))
-    return _Entry(_typed(fields["issued_ns"], int), _typed(fields["orders"], list), nodes, agents)
-
-
-def _named(row: list[Any]) -> dict[str, object]:
-    """Convert a row of version 1 to the fields of version 2."""
-    columns, frontends, addresses = row
-    fields = dict(zip(_V1_COLUMNS, columns, strict=True))
-    cause = _OUTAGE if _typed(fields["outage"], bool) else _PLANNED
-    return {**fields, "cause": cause, "frontends": frontends, "addresses": addresses}
 
 
 def _order_of(fields: Mapping[str, object]) -> Order:

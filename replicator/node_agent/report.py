@@ -55,7 +55,7 @@ class Report(NamedTuple):
     open: tuple[Open, ...] = ()
     """Empty unless the request asked for a count."""
     direct: bool = False
-    """The count includes all direct connections, which it never does before release 1.8."""
+    """The count includes all direct connections."""
 
 
 async def count_open(

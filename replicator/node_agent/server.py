@@ -58,8 +58,6 @@ def application(
         agents = query[report.DIRECT].split(",") if report.DIRECT in query else None
         async with one_scan:
             fields = (await reporting("count" in query, agents))._asdict()
-        if agents is None:
-            del fields["direct"]  # An agent before 1.8 rejects a field that it does not know.
         body = orjson.dumps(fields, default=list)
         return web.Response(body=body, content_type="application/json")
 

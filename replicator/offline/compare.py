@@ -18,8 +18,6 @@ from replicator.origins.decisions import MEMBER, Decision, Subject, Table, descr
 IN_TRANSIT = "on its way"
 _LATE_SECONDS = 5.0
 _OF_A_SERVICE = ("endpoint", "export")
-_WITHOUT_PORTS = slice(5)
-"""The kind, cluster, namespace, service and address of an element."""
 
 
 @dataclass(slots=True)
@@ -31,8 +29,6 @@ class Side:
     decisions: Table
     entries: list[StatedEntry] = field(default_factory=list)
     is_agent: bool = False
-    has_values: bool = True
-    """False for an agent before 1.8, which lists only addresses and stamps."""
     only_endpoints: bool = False
     """True for the output of ``encode``."""
     is_edited: bool = False
@@ -60,17 +56,12 @@ class Comparison:
         self._sides = (first, second)
         self._wall_ns = wall_ns
         self.limits = [
-            f"the agent of {side.name} is older than 1.8, so only addresses and stamps are compared"
-            for side in self._sides
-            if not side.has_values
-        ]
-        """What the comparison leaves out."""
-        self.limits += [
             f"{side.name} was edited, and only its signed bytes are compared; "
             "`replicator snapshot verify` lists the edits"
             for side in self._sides
             if side.is_edited
         ]
+        """What the comparison leaves out."""
         self.is_unproven = bool(self.limits)
         """The sides may differ in a part that both have, unlike what ``encode`` leaves out."""
         self._only_endpoints_of: set[str] | None = None
@@ -113,15 +104,7 @@ class Comparison:
         if (clusters := self._only_endpoints_of) is not None:
             endpoints = (entry for entry in entries if entry.kind == "endpoint")
             entries = (entry for entry in endpoints if entry.stamp.cluster in clusters)
-        if all(entry.has_values for entry in self._sides):
-            return {entry.key: entry for entry in entries}
-        return {
-            pack(entry.element[_WITHOUT_PORTS]): entry._replace(value={"stamp": str(entry.stamp)})
-            for entry in sorted(
-                entries, key=lambda candidate: (not candidate.removed, candidate.stamp.nanotime)
-            )
-            if entry.kind in _OF_A_SERVICE
-        }
+        return {entry.key: entry for entry in entries}
 
     def _element_row(
         self, entry: StatedEntry, pair: tuple[StatedEntry | None, StatedEntry | None]

@@ -61,7 +61,6 @@ class Verdict:
             "entries": self.entries,
             "good": self.good,
             "problems": [{"code": item.code, "message": item.message} for item in self.problems],
-            "shard": 0,  # deprecated
             "signature": self.signature,
         }
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field, replace
-from itertools import islice
 
 from clusters.fairness import in_turns
 from clusters.model import ServiceKey
 from replicator.probing.eligibility import Eligibility
-from replicator.probing.groups import Group, Place, Service, ServicePort
+from replicator.probing.groups import Group, Place, Service
 from replicator.probing.levels import NODE, PORT
 from replicator.probing.recovery import Status
 from replicator.probing.table import Table
@@ -22,8 +21,6 @@ SAVED_ENTRIES = 4000
 """The most ports, services and endpoints of a cluster in the checkpoint."""
 _FAULT_COST = 0.1
 """Faults matter more than working ports, but one namespace's faults must not take all entries."""
-_ANCHORS = 8
-"""A few suffice, because only releases up to 1.4 depend on them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,8 +29,6 @@ class PathState:
 
     path: DataPath = field(default_factory=DataPath)
     """The verdict on the cluster, without those on its parts."""
-    anchors: tuple[ServicePort, ...] = ()
-    """A few ports that have accepted a probe. Releases up to 1.4 judge the cluster by these."""
     outages: int = 0
     """The length of the latest series of closely spaced outages."""
     verdicts: Mapping[VerdictScope, Verdict] = field(default_factory=dict)
@@ -50,12 +45,7 @@ class PathState:
     def services(self) -> set[ServiceKey]:
         """The services that have saved results."""
         named = {scope.service for scope in self.verdicts if scope.service}
-        return (
-            named
-            | {port.service for port in self.anchors}
-            | self.path.congested
-            | self.path.refusing
-        )
+        return named | self.path.congested | self.path.refusing
 
     def without(self, services: AbstractSet[ServiceKey]) -> PathState:
         """Return this state without the results of some services."""
@@ -68,7 +58,6 @@ class PathState:
                 congested=self.path.congested - services,
                 refusing=self.path.refusing - services,
             ),
-            anchors=tuple(anchor for anchor in self.anchors if anchor.service not in services),
             verdicts={
                 scope: verdict
                 for scope, verdict in self.verdicts.items()
@@ -94,18 +83,11 @@ def capture(table: Table, path: DataPath) -> PathState:
     verdicts |= _within_limit(
         {key: dict(_entries(service)) for key, service in table.services.items()}
     )
-    ports = (
-        kind
-        for service in table.services.values()
-        for kind, port in service.ports.items()
-        if port.ever_accepted and port.targets
-    )
     wide = (table.cluster, *table.zones.values())
     corroborated = frozenset(
         place.scope for place in wide if place.status.avoided and place.corroborated
     )
-    anchors = tuple(islice(ports, _ANCHORS))
-    return PathState(path, anchors, table.cluster.status.outages, verdicts, corroborated)
+    return PathState(path, table.cluster.status.outages, verdicts, corroborated)
 
 
 def _within_limit(
@@ -159,9 +141,8 @@ def _saved(group: Group) -> Verdict:
 
 def restore(table: Table, state: PathState, eligibility: Eligibility) -> None:
     """Load the probe results that a previous leader saved into ``table``."""
-    anchors = {kind.scope: ACCEPTED for kind in state.anchors}
     cluster = Verdict(state.path.state, state.path.since_ns, state.outages)
-    for scope, verdict in {VerdictScope(): cluster, **anchors, **state.verdicts}.items():
+    for scope, verdict in {VerdictScope(): cluster, **state.verdicts}.items():
         group = table.group(scope)
         group.ever_accepted = True
         group.status = Status.restored(verdict)
@@ -172,5 +153,5 @@ def restore(table: Table, state: PathState, eligibility: Eligibility) -> None:
         if verdict.unreachable and group is not table.cluster and eligibility.may_mark_down(group):
             table.report(group, group.status.verdict)
     table.cluster.ever_accepted = (
-        bool(anchors or state.verdicts) or cluster.state is not Reachability.UNVERIFIED
+        bool(state.verdicts) or cluster.state is not Reachability.UNVERIFIED
     )

@@ -88,9 +88,6 @@ def _some_head(value: object) -> Head:
 
 
 def _hello(fields: list[Any]) -> m.Hello:
-    if fields[8:] and type(fields[5]) is int:  # release 0.1 sends nine fields, with its epoch here
-        message = "the agents run incompatible releases"
-        raise ProtocolError(message, cure="upgrade the older agent", code="protocol_version")
     minor, clusterset, cluster, instance, uid, software, frame_limit = fields[:7]
     return m.Hello(
         minor=w.integer(minor, "a version"),

@@ -74,7 +74,7 @@ class Rejection(StrEnum):
     NOT_YET_VALID = "not_yet_valid"
     INVALID = "invalid"
     UNEXPLAINED = "unexplained"
-    """The server disconnected without an alert, as agents up to release 1.5 do."""
+    """The server disconnected without an alert, or a proxy dropped the alert."""
 
 
 _BY_VERIFY_CODE = {

@@ -106,10 +106,7 @@ def padding_response(request: web.BaseRequest, now: datetime) -> web.Response:
 async def exchange_padding(
     url: str, context: ssl.SSLContext, rtt: float, segment: int | None
 ) -> Exchange:
-    """Send at least one full segment to the agent at ``url``, and receive one.
-
-    An agent before release 1.5 responds with a short 404, so only the way to it is tested.
-    """
+    """Send at least one full segment to the agent at ``url``, and receive one."""
     connection = await connect(url, segment, _STALL_SECONDS + rtt)
     if connection is None:
         return Exchange.FAILED

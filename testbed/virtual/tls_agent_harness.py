@@ -55,7 +55,7 @@ class TlsAgentHarness(AgentHarness):
         self.undialled: set[tuple[str, str]] = set()
         """The directions in which the peer's URL leads to a closed port."""
         self.without_alerts: set[str] = set()
-        """The agents that reject callers silently, as release 1.5 does."""
+        """The agents that reject callers without a TLS alert."""
         self._closed_urls = {name: f"https://{self.host}:{free_ports(1)[0]}" for name in clusters}
         self._issued_at = self.now
 

@@ -20,7 +20,7 @@ ROOT = Path(__file__).parents[2]
 FIXTURES = ROOT / "tests" / "data" / "releases"
 CLUSTERS = ("east", "west", "north", "south")
 ROUTES = (
-    *("status", "peers", "clusters", "services", "endpoints", "routed", "policies", "decisions"),
+    *("status", "peers", "clusters", "services", "endpoints", "routed", "decisions"),
     *("history", "snapshot", "config", "explain?namespace=shop&service=cart"),
     "changes?cluster=east&after=0",
 )
@@ -148,7 +148,7 @@ class Agents:
         for route in ROUTES:
             if "error" not in (document := self.get(name, route)):
                 yield from key_paths(document, f"json /v1/{route.partition('?')[0]} ")
-        others = ("watch", "shadow", "forget", "admit", "release", "at/east/status")
+        others = ("watch", "shadow", "release", "at/east/status")
         paths = [(path, 1) for path in ("/", "/openapi.json", *(f"/v1/{n}" for n in others))]
         for path, listener in (*paths, ("/healthz", 2), ("/readyz", 2)):
             if self.request(name, path, listener=listener)[0] != 404:

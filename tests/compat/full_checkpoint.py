@@ -1,6 +1,6 @@
 """A checkpoint that uses every key of a revision, built with the code on ``PYTHONPATH``.
 
-``python full_checkpoint.py FILE`` writes it in the format of that release, 1.5 or later.
+``python full_checkpoint.py FILE`` writes it in the format of that release.
 """
 
 import sys
@@ -18,39 +18,51 @@ from replicator.routing.model import Cause, DataPath, Loss, Reachability, Verdic
 OWNER = "prod/east"
 
 
-def full_checkpoint(revision=6):
-    cart, zone = ServiceKey("shop", "cart"), VerdictScope(zone="a")
-    port, down = ServicePort(cart, 80, "IPv4"), Verdict(Reachability.UNREACHABLE, 8, 1)
-    verdicts = {
-        zone: down,
-        port.scope: ACCEPTED,
-        VerdictScope(node="n1"): down,
-        VerdictScope(service=cart): down,
-        VerdictScope(service=cart, address="10.2.0.1"): down,
-    }
-    loss = Loss(40, 8, severe=True, services=(cart,))
-    path = DataPath(Reachability.UNREACHABLE, 7, 2, "why", loss=loss, cause=Cause.TIMEOUT)
-    if revision >= 7:
-        path = replace(path, congested=frozenset({cart}))
-    paths = {
-        "east": PathState(verdicts={zone: down}),
-        "west": PathState(path, (port,), 1, verdicts, frozenset({VerdictScope(), zone})),
-    }
+CART = ServiceKey("shop", "cart")
+DOWN = Verdict(Reachability.UNREACHABLE, 8, 1)
+ZONE = VerdictScope(zone="a")
+
+
+def full_checkpoint(revision):
     drain = Decision(
         "drain", Subject("west"), "drained", 2, "kim", 5, signature=b"s", chain=(b"c",)
     )
-    delay = replace(drain, kind="close-connections", setting="30s")
-    history = replace(delay, order=1, at=1), replace(drain, order=1, at=2)
-    added = dict(_added_fields(revision, cart))
-    return Checkpoint((delay, drain), history, paths, {"west": 9}, {"north": 1}, **added)
+    decisions = (drain,)
+    history = (replace(drain, order=1, at=2),)
+    paths = {"west": _remote_path(revision)}
+    if revision >= 3:
+        delay = replace(drain, kind="close-connections", setting="30s")
+        decisions = (delay, *decisions)
+        history = (replace(delay, order=1, at=1), *history)
+        paths["east"] = PathState(verdicts={ZONE: DOWN})
+    added = dict(_added_fields(revision))
+    return Checkpoint(decisions, history, paths, {"west": 9}, {"north": 1}, **added)
 
 
-def _added_fields(revision, service):
-    """An earlier release lacks the classes of the later revisions."""
+def _remote_path(revision):
+    path = DataPath(Reachability.UNREACHABLE, 7, 2, "why")
+    verdicts = {ServicePort(CART, 80, "IPv4").scope: ACCEPTED}
+    if revision >= 2:
+        verdicts[ZONE] = DOWN
+    if revision >= 3:
+        verdicts[VerdictScope(service=CART)] = DOWN
+    if revision >= 4:
+        verdicts[VerdictScope(service=CART, address="10.2.0.1")] = DOWN
+        path = replace(path, loss=Loss(40, 8, severe=True, services=(CART,)))
+    if revision >= 5:
+        verdicts[VerdictScope(node="n1")] = DOWN
+        path = replace(path, cause=Cause.TIMEOUT)
+    if revision >= 7:
+        path = replace(path, congested=frozenset({CART}))
+    corroborated = frozenset({VerdictScope(), ZONE} if revision >= 6 else ())
+    return PathState(path, outages=1, verdicts=verdicts, corroborated=corroborated)
+
+
+def _added_fields(revision):
     if revision >= 8:
         yield "pins", {"west": document.Pin("uid-west", 7)}
     if revision >= 9:
-        policy = "ServiceImport", *service, "uid", "replicator.dev/affinity", "local"
+        policy = "ServiceImport", *CART, "uid", "replicator.dev/affinity", "local"
         yield "annotations", (document.SavedAnnotation(*policy),)
     if revision >= 10:
         yield "unanswered", frozenset({"south"})

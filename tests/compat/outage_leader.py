@@ -1,6 +1,6 @@
 """One leader's term during a region's outage, run with the code in the working directory.
 
-``python - fail|take-over DIRECTORY`` runs whole agents of any release since 1.1 in virtual time,
+``python - fail|take-over DIRECTORY`` runs whole agents of a release in virtual time,
 through that release's own harness. The directory holds what a leader leaves to its successor: the
 checkpoint and the slices. The result is printed as JSON in the last line.
 """
@@ -10,9 +10,7 @@ import json
 import shutil
 import sys
 import tempfile
-from contextlib import contextmanager
 from pathlib import Path
-from unittest.mock import patch
 
 from tests.integration import test_failover_state as scenario
 
@@ -59,29 +57,12 @@ async def take_over(harness, store, folder, left):
         return {"outage": alone + connected, "after": harness.ready(), "problems": problems}
 
 
-@contextmanager
-def installed(harness):
-    """Yield the checkpoint's store. Before 1.4, the harness did not inject itself into agents."""
-    if hasattr(harness, "open_checkpoint"):
-        yield harness.checkpoint
-        return
-
-    def open_checkpoint(config, _):
-        return harness if config.cluster == "mesa" else None
-
-    with (
-        patch("replicator.agent.failover.dial_tcp", harness.dial),
-        patch("replicator.agent.build.open_checkpoint", open_checkpoint),
-    ):
-        yield harness
-
-
 @scenario.in_virtual_time
 async def main(step, left):
-    harness = (getattr(scenario, "FailoverHarness", None) or scenario.Scene)()
-    with tempfile.TemporaryDirectory() as folder, installed(harness) as store:
+    harness = scenario.FailoverHarness()
+    with tempfile.TemporaryDirectory() as folder:
         run = {"fail": fail, "take-over": take_over}[step]
-        result = await run(harness, store, Path(folder), Path(left))
+        result = await run(harness, harness.checkpoint, Path(folder), Path(left))
     sys.stdout.write(f"\n{json.dumps(result)}\n")
 
 

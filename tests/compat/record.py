@@ -1,15 +1,16 @@
 """Records the fixtures of a release by running it: ``python -m tests.compat.record COMMIT``.
 
 Certificates are valid for 100 years. No private key is kept: tests add a CA of their own to the
-trust bundle, as in a CA rotation. 152549c needs the package ``watchfiles`` on ``PYTHONPATH``.
+trust bundle, as in a CA rotation. What a release stores goes into its own directory and stays.
+Its names and JSON shapes replace those of the release before it.
 """
 
 import json
+import os
 import shutil
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from tests.compat.agents import CLUSTERS, FIXTURES, ROOT, Agents, eventually, key_paths
@@ -22,7 +23,7 @@ DECISIONS = (
     "forget south --yes",
 )
 JSON_COMMANDS = (
-    "snapshot verify snapshot.json",
+    "snapshot verify snapshot.json --trust-bundle west/ca.crt",
     "pki check west/tls.crt",
     "encode west/source/cart.yaml --cluster west",
 )
@@ -36,6 +37,16 @@ def extract(commit, directory):
     return directory
 
 
+def run_script(tree, name, *arguments):
+    """Run a script of this directory with the code and the test harnesses in ``tree``."""
+    return subprocess.check_output(
+        [sys.executable, "-", *arguments],
+        input=Path(__file__).with_name(name).read_bytes(),
+        cwd=tree,
+        env={**os.environ, "PYTHONPATH": str(tree)},
+    )
+
+
 def command_keys(line, output):
     return key_paths(json.loads(output), f"output {line.split()[0]} ")
 
@@ -47,18 +58,15 @@ def run_scenario(agents):
         return agents.output("-m", "replicator", *line.split())
 
     surface = set(agents.output(Path(__file__).with_name("surface.py")).splitlines())
-    signs = "command replicator drain --operator" in surface
     cli("pki init ca --clusterset prod --days 36500")
     for name in CLUSTERS:
         cli(f"pki issue {name} --ca ca --cluster {name} --host 127.0.0.1 --days 36500")
-    if signs:
-        cli("pki issue operator --ca ca --operator admin --days 36500")
+    cli("pki issue operator --ca ca --operator admin --days 36500")
     agents.start(*CLUSTERS)
     eventually(lambda: len(agents.written("west")) == len(agents.written("east")) == 6)
     agents.stop("south")
-    time.sleep(0 if signs else 61)  # 152549c forgets a cluster only after a minute of silence
     for line in DECISIONS:
-        options = f"--agent {agents.address('west')} -o json" + " --operator operator" * signs
+        options = f"--agent {agents.address('west')} -o json --operator operator"
         surface.update(command_keys(line, cli(f"{line} {options}")))
     eventually(lambda: len(agents.written("west")) == len(agents.written("east")) == 4)
     for route in ("snapshot", "status", "config"):
@@ -98,14 +106,18 @@ def record(commit, directory):
     shutil.rmtree(target, ignore_errors=True)
     for name in ("west/state", "west/target", "east/state"):
         shutil.copytree(directory / name, target / name)
-    for name in ("ca/ca.crt", "snapshot.json", "status.json", "config.json"):
+    clusters = "--cluster=east=east.example:7443", "--cluster=west=west.example:7443"
+    agents.output("-m", "replicator", "init", "mesh", "--clusterset=prod", *clusters)
+    settings = "config.json", "mesh/east/agent.yaml", "mesh/east/values.yaml"
+    for name in ("ca/ca.crt", "snapshot.json", *settings):
         shutil.copy(directory / name, target)
-    if (agents.tree / "replicator/probing/saved_state.py").exists():  # since 1.5
-        agents.output(Path(__file__).with_name("full_checkpoint.py"), target / "checkpoint.json.gz")
-    names = FIXTURES / "surface.txt"  # Of all releases, so a name is only ever added.
-    write_lines(names, surface.union(names.read_text().splitlines()))
-    if "command replicator admit --yes" in surface:  # since 1.11
-        write_lines(target / FILE, record_command_json(agents.tree, directory / "commands"))
+    (target / "outage").mkdir()
+    run_script(agents.tree, "outage_leader.py", "fail", target / "outage")
+    run_script(agents.tree, "full_checkpoint.py", target / "checkpoint.json.gz")
+    run_script(agents.tree, "written_objects.py", target)
+    shutil.copy(directory / "status.json", FIXTURES)
+    write_lines(FIXTURES / "surface.txt", surface)
+    write_lines(FIXTURES / FILE, record_command_json(agents.tree, directory / "commands"))
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ COMMITS = {
     "1.11": "5d123d34",
     "1.12": "b2f55f7c",
     "1.13": "f4fd85d4",
+    "1.14": "9307fb3b",
 }
 """The commit of each version, oldest first."""
 RELEASES = tuple(COMMITS.values())

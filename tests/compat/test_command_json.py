@@ -1,11 +1,10 @@
-"""The JSON of the commands that scripts read keeps the keys and types of earlier releases."""
+"""The JSON of the commands that scripts read keeps the keys and types of the previous release."""
 
 import pytest
 
 from replicator.cli.main import main
 from tests.compat.agents import FIXTURES, Agents
 from tests.compat.command_json import FILE, command_json
-from tests.compat.releases import COMMITS, since
 
 pytestmark = pytest.mark.extended
 
@@ -22,7 +21,5 @@ def test_commands_keep_every_recorded_key_and_its_type(tmp_path, capsys, monkeyp
         found = command_json(agents, cli)
     finally:
         agents.stop()
-    for version in since("1.11"):
-        promised = (FIXTURES / COMMITS[version] / FILE).read_text().splitlines()
-        missing = [line for line in promised if line not in found]
-        assert not missing, "\n".join([f"Release {version} had:", *missing])
+    missing = [line for line in (FIXTURES / FILE).read_text().splitlines() if line not in found]
+    assert not missing, "\n".join(missing)

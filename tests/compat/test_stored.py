@@ -1,28 +1,24 @@
 """Snapshots, settings and journals that earlier releases wrote."""
 
-import asyncio
 import json
 import shutil
 import sqlite3
-from contextlib import ExitStack, closing
-from pathlib import Path
-from unittest.mock import Mock
+from contextlib import closing
 
 import pytest
+import yaml
 
-from clusters.clock import SystemClock
 from crdt import pack
 from replicator.agent.storage.journal import Journal
-from replicator.cli.compat import lock_source
 from replicator.cli.main import main
 from replicator.config import parse_config, unknown_variables
-from replicator.diagnosis.findings import findings_of
-from replicator.errors import InputError, JournalError
+from replicator.errors import JournalError
 from replicator.origins import compat
 from tests.compat.agents import FIXTURES
 from tests.compat.releases import RELEASES
 
 OLDEST = FIXTURES / "152549c"
+REMOVED_LIMITS = "frame", "entry", "handshakes", "handshakes_per_address"
 
 
 def dump(path):
@@ -53,7 +49,7 @@ def test_diff_calls_a_snapshot_the_same_only_if_it_was_not_edited(release, tmp_p
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_every_setting_of_an_older_release_is_accepted_from_a_file_and_the_environment(release):
+def test_the_output_of_config_show_loads_from_a_file_and_the_environment(release):
     def variables(section, prefix):
         for key, value in section.items():
             if isinstance(value, dict) and value:
@@ -62,60 +58,30 @@ def test_every_setting_of_an_older_release_is_accepted_from_a_file_and_the_envir
                 yield f"{prefix}_{key.upper()}", json.dumps(value).strip('"')
 
     file = FIXTURES / release / "config.json"
-    environ = dict(variables(json.loads(file.read_bytes()), "REPLICATOR"))
+    settings = json.loads(file.read_bytes())
+    if file.parent == OLDEST:  # Only that release printed values for the limits that are removed.
+        settings["limits"] |= dict.fromkeys(REMOVED_LIMITS)
+    environ = dict(variables(settings, "REPLICATOR"))
     assert unknown_variables(environ) == []
-    assert parse_config(file.read_bytes(), file, {}) == parse_config(b"{}", file, environ)
+    assert parse_config(json.dumps(settings).encode(), file, {}) == parse_config(
+        b"{}", file, environ
+    )
 
 
-def test_deprecated_settings_get_a_warning_each():
-    text = b"""
-clusterset: prod
-cluster: east
-peers: [{cluster: east, url: "https://standby.example:7443"}]
-source: {kind: kubernetes, export: all}
-target: {mode: endpointslices}
-limits: {frame: 1MiB, handshakes: 100}
-lease: {name: x, enabled: true}
-"""
-    config = parse_config(text, Path("agent.yaml"), {})
-    assert (config.lease.name, config.peers) == ("x", ())
-    named = [warning.split()[0] for warning in config.deprecations()]
-    assert named == ["limits.frame", "limits.handshakes", "target.mode:", "peers:"]
-
-
-async def test_lease_enabled_on_a_directory_source_warns_and_lets_one_agent_run_at_a_time(tmp_path):
-    text = b"{clusterset: a, cluster: b, source: {kind: directory, path: .}, lease: {enabled: on}}"
-    config = parse_config(text, tmp_path / "agent.yaml", {})
-    assert [warning.split()[0] for warning in config.deprecations()] == ["lease.enabled"]
-    clock, stop = SystemClock(), asyncio.Event()
-    with ExitStack() as first, ExitStack() as second:
-        assert await lock_source(config.source.path, first, clock, stop)
-        waiting = asyncio.create_task(lock_source(config.source.path, second, clock, stop))
-        await asyncio.sleep(0)
-        assert not waiting.done()
-        first.close()
-        assert await waiting
-        stop.set()
-        assert not await lock_source(config.source.path, first, clock, stop)
-
-
-def test_the_status_of_an_old_agent_asks_for_an_upgrade():
-    findings = findings_of(json.loads((OLDEST / "status.json").read_bytes()))
-    assert "agent_outdated" in [finding.code for finding in findings]
-
-
-def test_doctor_asks_to_upgrade_an_agent_that_cannot_forward_queries(monkeypatch, capsys):
-    def connect(_agent, cluster=None):
-        status = json.loads((OLDEST / "status.json").read_bytes())
-        error = InputError("no such path") if cluster else None
-        return Mock(
-            items=lambda _: status["clusters"], status=Mock(return_value=status, side_effect=error)
-        )
-
-    monkeypatch.setattr("replicator.cli.doctor.connect", connect)
-    monkeypatch.setattr("replicator.cli.all_agents.connect", connect)
-    assert main(["doctor"]) == 1
-    assert "upgrade all agents" in capsys.readouterr().out
+@pytest.mark.parametrize(
+    "file",
+    sorted([*FIXTURES.glob("*/agent.yaml"), *FIXTURES.glob("*/values.yaml")]),
+    ids=lambda file: f"{file.parent.name}-{file.stem}",
+)
+def test_the_settings_that_init_wrote_load(file):
+    """A release has such a fixture if it wrote something else than the one before it."""
+    data = file.read_bytes()
+    if file.stem == "values":
+        settings = yaml.safe_load(data)["config"]
+        settings.setdefault("source", {})["kind"] = "kubernetes"  # as the chart does
+        data = json.dumps(settings).encode()
+    config = parse_config(data, file, {})
+    assert (config.cluster, [peer.cluster for peer in config.peers]) == ("east", ["west"])
 
 
 def test_init_recreates_missing_helm_values_of_an_existing_cluster(tmp_path):

@@ -2,25 +2,25 @@
 
 import json
 import re
-import subprocess
 
 import pytest
-import yaml
 
 from replicator.cli.main import main
 from tests.compat.agents import FIXTURES, eventually
-from tests.compat.record import DECISIONS, JSON_COMMANDS, command_keys, extract
-from tests.compat.releases import RELEASES
+from tests.compat.record import DECISIONS, JSON_COMMANDS, command_keys
+from tests.compat.releases import COMMITS, PREVIOUS, RELEASES
 from tests.compat.surface import static_surface
-from tests.e2e.releases import skip_unless_it_runs_here
 from tests.integration.advised_clusterset import commands_in
 
 pytestmark = pytest.mark.extended
+UNCONFIRMED = 3
+"""The exit status of a decision while east, the only peer that west lists, is down."""
 
 
-def decide(agents, line):
+def decide(agents, line, status=0):
     operator = str(agents.directory / "operator")
-    assert main([*line.split(), "--agent", agents.address("west"), "--operator", operator]) == 0
+    options = "--agent", agents.address("west"), "--operator", operator
+    assert main([*line.split(), *options]) == status
 
 
 def unsigned(agents, name):
@@ -62,9 +62,8 @@ def test_state_and_public_surface_survive_an_upgrade(
             surface.update(command_keys(line, capsys.readouterr().out))
         surface.update(agents.surface("west"))
 
-    removed = yaml.safe_load((FIXTURES / "removed.yaml").read_bytes())
     promised = set((FIXTURES / "surface.txt").read_text().splitlines())
-    missing = promised.difference(surface, *removed.values())
+    missing = promised - surface
     assert not missing, "\n".join(sorted(missing))
 
 
@@ -79,15 +78,10 @@ def test_unsigned_decisions_stay_local_until_they_are_signed(restored, tmp_path,
         assert agents.get("north", "history")["items"] == []
         commands = unsigned(agents, "west")
         assert commands == {line.removesuffix(" --yes") for line in DECISIONS}
-        assert main(["policies", "--agent", agents.address("west")]) == 0
-        assert re.search(r"drain +east +all +drained +west", capsys.readouterr().out)
-        for route in ("forget", "admit", "policies"):
-            status, body = agents.request("west", f"/v1/{route}", "POST")
-            assert status == 403
-            assert "/v1/decisions" in json.loads(body)["error"]["cure"]
 
-        for line in ("undrain east", *sorted(commands - {"drain east"})):
-            decide(agents, line)
+        decide(agents, "undrain east")
+        for line in DECISIONS[1:]:
+            decide(agents, line, UNCONFIRMED)
         assert "no longer drained" in capsys.readouterr().out
         assert unsigned(agents, "west") == set()
         eventually(lambda: agents.written("west").get("10.1.0.1"))
@@ -112,20 +106,20 @@ def test_the_advised_commands_replicate_unsigned_decisions_and_keep_their_effect
         values = {"DIR": str(tmp_path / "kim"), "CA": str(agents.directory / "ca"), "NAME": "kim"}
         assert main(*commands_in(cures, "pki", **values)) == 0
         for words in commands_in(cures, "drain|forget|stale|weight", **values):
-            assert main([*words, *west]) == 0
+            confirmation = ["--yes"] if words[0] == "forget" else []
+            status = 0 if words[0] == "drain" else UNCONFIRMED
+            assert main([*words, *west, *confirmation]) == status
         eventually(lambda: len(agents.get("north", "history")["items"]) == len(DECISIONS))
         assert unsigned(agents, "west") == set()
         assert_restored(agents, written)
 
 
 @pytest.mark.slow
-def test_release_1_0_keeps_slices_and_decisions_after_a_rollback(restored, tmp_path):
-    skip_unless_it_runs_here("fbdcfeb")
-    try:
-        tree = extract("fbdcfeb", tmp_path / "tree")
-    except (OSError, subprocess.CalledProcessError):
-        pytest.skip("needs the repository's Git history")
-    with restored("fbdcfeb", tmp_path) as agents:
+def test_the_previous_release_keeps_slices_and_decisions_after_a_rollback(
+    restored, source_of, tmp_path
+):
+    tree = source_of(COMMITS[PREVIOUS])
+    with restored(COMMITS[PREVIOUS], tmp_path) as agents:
         written = {**agents.written("west"), "10.1.0.3": False}
         agents.export("east", 3)
         agents.start("west", "east")
@@ -138,4 +132,6 @@ def test_release_1_0_keeps_slices_and_decisions_after_a_rollback(restored, tmp_p
         agents.start("west")
         assert_restored(agents, written)
         assert agents.get("west", "history")["items"][-1]["reason"] == "upgraded"
-        agents.output("-m", "replicator", "snapshot", "verify", "new.json")
+        agents.output(
+            "-m", "replicator", "snapshot", "verify", "new.json", "--trust-bundle=west/ca.crt"
+        )

@@ -58,14 +58,6 @@ tests:
       - {eval_time: 5m, alertname: ReplicatorNoLeader, exp_alerts: []}
       - {eval_time: 9m, alertname: ReplicatorNoLeader, exp_alerts: []}
 
-  - name: a leader of 1.3, which names no cluster, does not alert
-    interval: 1m
-    input_series:
-      - series: replicator_leading{instance="a"}
-        values: 1x10
-    alert_rule_test:
-      - {eval_time: 9m, alertname: ReplicatorNoLeader, exp_alerts: []}
-
   - name: one Prometheus tells apart clusters that share pod addresses or names
     interval: 1m
     input_series:
@@ -274,67 +266,6 @@ tests:
     alert_rule_test:
       - {eval_time: 10m, alertname: ReplicatorWritesRefused, exp_alerts: []}
 
-  - name: a page from an agent of 1.13 does not hide that of an older cluster
-    interval: 1m
-    input_series:
-      - series: replicator_service_state{instance="a",local_cluster="east",state="unserved",name="shop/pay"}
-        values: 1 1
-      - series: replicator_service_state{instance="a",local_cluster="east",state="last_resort",name="shop/db"}
-        values: 1 1
-      - series: replicator_build_info{instance="a",version="1.13.0"}
-        values: 1 1
-      - series: replicator_routed_services{instance="a",outcome="no_endpoints",fault="true"}
-        values: 1 1
-      - series: replicator_routed_services{instance="a",outcome="last_resort",fault="true"}
-        values: 1 1
-      - series: replicator_routed_services{instance="b",outcome="no_endpoints",fault="true"}
-        values: 3 3
-      - series: replicator_routed_services{instance="b",outcome="last_resort",fault="true"}
-        values: 4 4
-    alert_rule_test: []
-    promql_expr_test:
-      - expr: count by (outcome, local_cluster) (ALERTS{alertstate="firing",fault="true"})
-        eval_time: 1m
-        exp_samples:
-          - {labels: '{outcome="no_endpoints",local_cluster="east"}', value: 1}
-          - {labels: '{outcome="last_resort",local_cluster="east"}', value: 1}
-          - {labels: '{outcome="no_endpoints"}', value: 1}
-          - {labels: '{outcome="last_resort"}', value: 1}
-
-  - name: an older cluster also pages if only the cluster's name distinguishes its series
-    interval: 1m
-    input_series:
-      - series: replicator_service_state{local_cluster="east",state="unserved",name="shop/pay"}
-        values: 1 1
-      - series: replicator_service_state{local_cluster="east",state="last_resort",name="shop/db"}
-        values: 1 1
-      - series: replicator_routed_services{local_cluster="west",outcome="no_endpoints",fault="true"}
-        values: 1 1
-      - series: replicator_routed_services{local_cluster="west",outcome="last_resort",fault="true"}
-        values: 1 1
-    alert_rule_test: []
-    promql_expr_test:
-      - expr: count by (local_cluster) (ALERTS{alertstate="firing",fault="true"})
-        eval_time: 1m
-        exp_samples:
-          - {labels: '{local_cluster="east"}', value: 2}
-          - {labels: '{local_cluster="west"}', value: 2}
-
-  - name: an agent of 1.12, which names no service, still pages
-    interval: 1m
-    input_series:
-      - series: replicator_routed_services{instance="a",outcome="no_endpoints",fault="true"}
-        values: 1 1
-    alert_rule_test:
-      - eval_time: 1m
-        alertname: ReplicatorServicesWithoutEndpoints
-        exp_alerts:
-          - exp_labels: {severity: critical, outcome: no_endpoints, fault: "true"}
-            exp_annotations:
-              summary: 1 service(s) have pods, but no endpoint that clients can use.
-              services: ""
-              command: replicator doctor
-
   - name: the services beyond an agent's limit share an alert that gives their number
     interval: 1m
     input_series:
@@ -434,15 +365,3 @@ tests:
             exp_annotations:
               summary: Writes to the cluster are failing (api_busy), so endpoints are not updated.
               command: replicator status
-
-  - name: failing writes page for an agent before 1.14, whatever another cluster reports
-    interval: 1m
-    input_series:
-      - series: replicator_materialize_errors_total{instance="a",reason="api_busy"}
-        values: 0+5x10
-      - series: replicator_materialize_errors_total{instance="a",site="2",reason="api_busy"}
-        values: 0+5x10
-      - series: replicator_writes_blocked{instance="a",site="2"}
-        values: 0x10
-    alert_rule_test:
-      - {eval_time: 6m, alertname: ReplicatorWritesRefused, exp_alerts: *busy}

@@ -19,14 +19,12 @@ import pytest
 
 from clusters.clock import SystemClock
 from deploy.release import ROOT, run
-from replicator.lab.chaos.folders import manifest
 from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import Fault, Script, parse
 from replicator.lab.chaos.world import ChaosWorld
 from tests.compat.releases import RELEASES
 
-FORMER_RELEASES = (os.environ.get("REPLICATOR_FORMER") or f"fbdcfeb {RELEASES[-1]}").split()
-"""By default, the oldest release that replicates with this one, and the latest."""
+FORMER_RELEASE = os.environ.get("REPLICATOR_FORMER") or RELEASES[-1]
 NO_FORMER_RELEASE = (
     "git knows no former release here: fetch all commits, or name one in REPLICATOR_FORMER"
 )
@@ -58,12 +56,6 @@ def former_commit(release: str) -> str:
     return found.stdout.strip() or pytest.skip(NO_FORMER_RELEASE)
 
 
-def skip_unless_it_runs_here(commit: str) -> None:
-    """Skip a test that starts release 1.0 on a Python that lacks what that release needs."""
-    if commit.startswith("fbdcfeb") and not hasattr(os, "memfd_create"):
-        pytest.skip("release 1.0 needs os.memfd_create; select another Python with make PYTHON=")
-
-
 class Releases(ChaosWorld):
     """Starts agents of the former release. Each fault switches one to the other release."""
 
@@ -74,14 +66,6 @@ class Releases(ChaosWorld):
 
     def program(self, region: str) -> Sequence[str]:
         return self._programs[region in self._newer]
-
-    def state(self, region: str, service: str, addresses: Sequence[str]) -> None:
-        """Write in place for 1.0, which skips all other files after a rename during its startup."""
-        path = self.home(region) / "source" / f"{service}.yaml"
-        if region in self._newer or not path.exists():
-            super().state(region, service, addresses)
-        else:
-            path.write_text(manifest(service, addresses), encoding="utf-8")
 
     @asynccontextmanager
     async def broken(self, fault: Fault) -> AsyncIterator[None]:

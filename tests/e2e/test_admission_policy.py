@@ -1,19 +1,15 @@
 """The agent's account can label its own pods, but cannot change a node agent's."""
 
 import asyncio
-import io
-import subprocess
-import tarfile
 
 import pytest
 
 from testbed.kube.api import ApiError
 from testbed.waiting import eventually
 
-from .chart import CHART, DEPLOY, EXAMPLE, objects, render, run
+from .chart import CHART, EXAMPLE, objects, render, run
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900, func_only=True)]
-RELEASE_1_12 = "b2f55f7c"
 AGENT, NODE_AGENT = "replicator", "replicator-node-agent"
 LABEL = {"metadata": {"labels": {"replicator.dev/role": "leader"}}}
 
@@ -34,16 +30,6 @@ def test_policy_is_rendered_only_when_enabled_and_needed(values, count):
     assert kinds.count("ValidatingAdmissionPolicyBinding") == count
 
 
-def chart_of(commit, directory):
-    command = "git", "archive", commit, "deploy/chart"
-    archive = subprocess.run(command, cwd=DEPLOY.parent, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip("needs the Git history")
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-        files.extractall(directory, filter="data")
-    return directory / "deploy/chart"
-
-
 async def may_patch(api, path, body):
     try:
         await api.patch(f"{path}?dryRun=All", body)
@@ -55,7 +41,7 @@ async def may_patch(api, path, body):
 
 
 @pytest.mark.asyncio(loop_scope="session")
-async def test_upgrade_from_1_12_stops_the_agent_from_changing_other_pods(planes, name, tmp_path):
+async def test_turning_the_policy_on_stops_the_agent_from_changing_other_pods(planes, name):
     plane, pods = planes["a"], f"/api/v1/namespaces/{name}/pods"
     await plane.create_namespace(name)
 
@@ -68,7 +54,7 @@ async def test_upgrade_from_1_12_stops_the_agent_from_changing_other_pods(planes
         values = f"nodeAgent.enabled=true,crds.install=false,{values}"
         await helm("upgrade", "--install", AGENT, chart, "--values", EXAMPLE, "--set", values)
 
-    await install(chart_of(RELEASE_1_12, tmp_path))
+    await install(CHART, "nodeAgent.admissionPolicy=false")
     for account in (AGENT, NODE_AGENT):
         spec = {"serviceAccountName": account, "containers": [{"name": "main", "image": "ours"}]}
         pod = await plane.admin.create(pods, {"metadata": {"name": account}, "spec": spec})

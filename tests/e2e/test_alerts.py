@@ -25,8 +25,6 @@ from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults
 from tests.integration.faults import Fault
 
-from .promtool import Scrapes
-
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
 RULES = Path(__file__).parents[2] / "deploy" / "chart" / "files" / "alerts.yaml"
 TIMELINES = Path(__file__).with_name("alert_timelines.yaml")
@@ -135,26 +133,6 @@ def test_alerts_begin_and_end_as_their_timelines_state(promtool: Path) -> None:
     command = [promtool, "test", "rules", TIMELINES]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-
-
-@pytest.mark.parametrize("outcome", ["last_resort", "no_endpoints"])
-def test_count_of_failing_services_pages_only_for_the_agents_that_name_none(
-    promtool: Path, tmp_path: Path, outcome: str
-) -> None:
-    """All versions share one Prometheus, and their pods have the same address."""
-    older = ["0.1.0", "0.13.0", "1.0.0", "1.2.0", "1.9.3", "1.10.0", "1.12.0", "1.12.1.dev0+g1f"]
-    newer = ["1.13.0", "1.13.0rc1", "1.14.0.dev3", "1.20.0", "1.100.0", "1.120.0", "2.0.0"]
-    newer += ["10.1.0", "11.2.0"]
-    scrapes = Scrapes(60)
-    for _ in range(2):
-        for version in (*older, *newer):
-            text = f'replicator_routed_services{{outcome="{outcome}",fault="true"}} 2\n'
-            text += f'replicator_build_info{{version="{version}"}} 1\n'
-            scrapes.add(text.encode(), instance="10.0.0.1:7481", local_cluster=version)
-        scrapes.next_round()
-    pages = scrapes.alerts(promtool, tmp_path)
-    assert sorted(page.labels["local_cluster"] for page in pages) == sorted(older)
-    assert all(page.annotations["summary"].startswith("2 service(s) have ") for page in pages)
 
 
 @in_virtual_time

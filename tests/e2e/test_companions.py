@@ -1,16 +1,12 @@
 """``source.advertise: nodes`` against real API servers and controllers, with the chart's RBAC."""
 
 import asyncio
-import sys
 from base64 import b64decode
 
 import pytest
 import pytest_asyncio
 
 from clusters.companion_marks import node_companion_name
-from deploy.release import run
-from testbed.agent_programs import ENVIRONMENT, change_config
-from testbed.kube.processes import Program
 from testbed.objects import (
     IMPORTED_SERVICE_LABEL,
     NAMESPACE,
@@ -349,36 +345,6 @@ async def test_node_ports_are_published_in_target_modes_that_import_nothing(hub,
     await hub.deploy(f"{name}-2", clusterIP="None")
     await hub.event(f"{name}-2", "HeadlessNotExported")
     assert not (await hub.api.get(SLICES, hub.from_hub(name)))["items"]
-
-
-@pytest.fixture
-def release_1_1(tmp_path):
-    if not run("git", "rev-list", "--ignore-missing", "-1", "9a7b799"):
-        pytest.skip("this clone lacks the commit of release 1.1")
-    run("git", "archive", f"--output={tmp_path / 'tree.tar'}", "9a7b799")
-    run("tar", "-xf", str(tmp_path / "tree.tar"), "-C", str(tmp_path))
-    # This version no longer depends on httptools, so the release gets its own locked copy.
-    locked = f"--constraint={tmp_path / 'requirements-dev.lock'}"
-    run(sys.executable, "-m", "pip", "install", f"--target={tmp_path}", locked, "httptools")
-    return tmp_path
-
-
-@pytest.mark.slow
-async def test_an_agent_of_release_1_1_imports_node_endpoints(hub, edge, name, release_1_1):
-    await edge.agent.stop()
-    change_config(edge.config, {"state": str(release_1_1 / "state")})
-    former = Program(
-        "agent of release 1.1",
-        [sys.executable, "-P", "-m", "replicator", "agent", "--config", str(edge.config)],
-        log=edge.agent.log,
-        ready=edge.agent._ready,
-        environment=ENVIRONMENT | {"PYTHONPATH": str(release_1_1)},
-    )
-    await former.start()
-    try:
-        await offer(hub, edge, name, annotations={"replicator.dev/health-service": f"{name}-h"})
-    finally:
-        await former.stop()
 
 
 @pytest.mark.parametrize(

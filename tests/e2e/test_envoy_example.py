@@ -210,6 +210,7 @@ async def test_commands_report_the_fallback_of_an_agent_that_only_serves_xds(tmp
         assert "kube-proxy" not in text
         _, status = await get(EAST, "/v1/status")
         assert status["problems"] == []
+        assert "xds_unknown_resource" not in {row["code"] for row in status["warnings"]}
 
 
 def without_retries(directory):

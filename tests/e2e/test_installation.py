@@ -14,13 +14,13 @@ from replicator.console.cluster_checks import check_addresses, check_cluster
 from testbed.kube import tools
 from testbed.kube.control_plane import ControlPlane
 from testbed.kube.crds import multicluster_crds
+from tests.compat.releases import COMMITS, PREVIOUS
 
 from .chart import CHART, DEPLOY, EXAMPLE
 from .kubectl import crd_state, kubectl, run
 from .multicluster import remove_crds
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
-PREVIOUS_RELEASE = "fbdcfeb"
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
@@ -75,7 +75,7 @@ def test_crds_of_another_tool_are_never_changed(helm, owner):
 
 
 def test_upgrade_reuses_the_values_of_the_previous_chart(helm, name, tmp_path):
-    archive = ["git", "archive", "-o", tmp_path / "old.tar", PREVIOUS_RELEASE, "deploy/chart"]
+    archive = ["git", "archive", "-o", tmp_path / "old.tar", COMMITS[PREVIOUS], "deploy/chart"]
     if subprocess.run(archive, cwd=DEPLOY.parent, check=False).returncode:
         pytest.skip("this checkout lacks the history of the previous release")
     run("tar", "-xf", tmp_path / "old.tar", "-C", tmp_path)

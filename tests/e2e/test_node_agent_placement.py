@@ -12,11 +12,9 @@ from clusters.kubernetes.objects import KubernetesSettings
 from clusters.settings import ExportMode, NamespaceFilter
 from replicator.connections.nodes import EXCLUDED, NodeAgents
 from testbed.kube.control_plane import ControlPlane
-from tests.compat.record import extract
 from tests.replicator.connections.placement_cases import CASES, NODES, node
 
 from .chart import CHART, EXAMPLE, objects, only, render, run
-from .releases import former_commit
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600, func_only=True)]
 
@@ -86,17 +84,6 @@ async def excluded_by_agent(plane):
 
 
 @pytest.mark.slow
-async def test_an_upgrade_from_1_3_with_reused_values_leaves_the_virtual_nodes(plane, tmp_path):
-    old = extract(former_commit("fd328b95"), tmp_path / "old") / "deploy"
-    await upgrade(plane, old / "chart", "-f", old / "example.yaml", "--set=nodeAgent.enabled=true")
-    await wait_for_pods(plane, ALL - {"windows"})
-    assert await excluded_by_agent(plane) == set()
-    await upgrade(plane, CHART, "--reuse-values")
-    await wait_for_pods(plane, ALL - UNSUPPORTED.keys())
-    assert await excluded_by_agent(plane) == UNSUPPORTED.keys()
-
-
-@pytest.mark.slow
 async def test_the_agent_and_kubernetes_exclude_the_same_nodes_for_each_placement(plane):
     for values, excluded in CASES:
         setting = "nodeAgent=" + json.dumps({"enabled": True, **values})
@@ -110,7 +97,7 @@ def pod_spec(*settings):
     return only("DaemonSet", objects(render(values)))["spec"]["template"]["spec"]
 
 
-def test_values_that_release_1_3_lacks_render_as_their_defaults():
+def test_values_set_to_null_render_as_their_defaults():
     names = "nodeSelector", "affinity", "tolerations", "resources"
     assert pod_spec(*(f"{name}=null" for name in names)) == pod_spec()
 

@@ -16,7 +16,7 @@ from replicator.origins.decisions import Subject
 from tests.e2e.status_page import IN_CHROMIUM
 from tests.support.browser import browsing
 from tests.support.decisions import decision, shown
-from tests.support.fake_views import FakeViews, ServedViews, cluster, peer
+from tests.support.fake_views import FakeViews, ServedViews, cluster, path, peer
 
 pytestmark = IN_CHROMIUM
 GOOD = "document.querySelector('#verdict.good')"
@@ -138,8 +138,7 @@ async def test_the_status_page_names_an_unreachable_zone_as_plain_text_in_map_an
 ) -> None:
     views = FakeViews()
     zones = [{"zone": "<b id=no>a</b>", "since": "1"}]
-    path = {"cluster": "fjord", "state": "reachable", "blocked": False, "unreachable_zones": zones}
-    views.status_document["routing"] = {"paths": [path]}
+    views.status_document["routing"] = {"paths": [path("fjord", unreachable_zones=zones)]}
     with ServedViews(views) as served:
         async with browsing(tmp_path) as tab:
             await tab.open(f"http://{served.address}/")

@@ -14,14 +14,12 @@ from replicator.lab.harness.processes import AGENT
 from testbed.kube.build import cache_folder
 
 from .releases import (
-    FORMER_RELEASES,
+    FORMER_RELEASE,
     former_commit,
-    skip_unless_it_runs_here,
     upgrade_and_roll_back,
 )
 
 pytestmark = pytest.mark.e2e
-OLDER = [pytest.param(one, marks=pytest.mark.slow) for one in FORMER_RELEASES[:-1]]
 
 
 def python(release: Path) -> Sequence[str]:
@@ -29,11 +27,10 @@ def python(release: Path) -> Sequence[str]:
     return ("env", f"PYTHONPATH={release}", sys.executable, "-P")
 
 
-@pytest.fixture(scope="session", params=[*OLDER, FORMER_RELEASES[-1]])
-def former(request: pytest.FixtureRequest) -> Path:
+@pytest.fixture(scope="session")
+def former() -> Path:
     """Build both wheels of the former release once, and install them in their own directory."""
-    commit = former_commit(request.param)
-    skip_unless_it_runs_here(commit)
+    commit = former_commit(FORMER_RELEASE)
     home = cache_folder() / f"release-{commit}"
     if not home.exists():
         home.parent.mkdir(parents=True, exist_ok=True)

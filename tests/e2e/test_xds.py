@@ -93,7 +93,7 @@ async def test_xds_clients_obey_weights_and_a_drain_across_a_leader_change(
         await env.decide(SUCCESSOR, "weight", "east", "0")
         await reach(clients, "west")
         _, status = await get(SUCCESSOR, "/v1/status")
-        assert [one for one in status["problems"] if one["code"].startswith("xds")] == []
+        assert [one for one in status["findings"] if one["code"].startswith("xds")] == []
 
 
 @isolated

@@ -110,14 +110,13 @@ def config(data: bytes) -> None:
 
 
 def orders(data: bytes) -> None:
-    """Parse closing orders of each version, taking the input as an entry and as its content."""
-    for key in (order_format.KEY, order_format.KEY_V1):
-        for entry in (data, gzip.compress(data, compresslevel=0)):
-            try:
-                document = order_format.decode({key: entry})
-            except ValueError:
-                continue
-            assert order_format.decode(order_format.encode(document)) == document
+    """Parse closing orders, taking the input as an entry and as its content."""
+    for entry in (data, gzip.compress(data, compresslevel=0)):
+        try:
+            document = order_format.decode({order_format.KEY: entry})
+        except ValueError:
+            continue
+        assert order_format.decode(order_format.encode(document)) == document
 
 
 def standby(data: bytes) -> None:

@@ -1,43 +1,27 @@
-"""Installs earlier releases and removes the current one."""
+"""Installs the previous release and removes the current one."""
 
 from pathlib import Path
 from typing import NamedTuple
-
-import yaml
 
 from deploy.release import Commit, export
 from testbed.install import outages
 from testbed.install.clusters import IMAGE, image_archive, in_parallel
 from testbed.waiting import wait_for
-from tests.compat.releases import COMMITS
+from tests.compat.releases import COMMITS, PREVIOUS
 
-WITHOUT_FALLBACK = {COMMITS["1.0"], COMMITS["1.1"]}
-WITHOUT_AUTO_FALLBACK = {COMMITS["1.2"], COMMITS["1.3"]}
 OURS = "--selector=endpointslice.kubernetes.io/managed-by=crdt-replicator"
 CRDS = "serviceexports.multicluster.x-k8s.io", "serviceimports.multicluster.x-k8s.io"
 
 
 class Release(NamedTuple):
-    """The files of an earlier release, whose image is on the nodes."""
+    """The files of the previous release, whose image is on the nodes."""
 
     commit: str
     source: Path
 
-    def values(self, cluster):
-        """Return the values of ``init`` for this release, in which fallback is off unless set."""
-        values = yaml.safe_load(cluster.values.read_text(encoding="utf-8"))
-        if self.commit in WITHOUT_FALLBACK:
-            values["config"].get("source", {}).pop("advertise", None)
-        else:
-            fallback = True if self.commit in WITHOUT_AUTO_FALLBACK else "auto"
-            values["config"]["target"] = {"fallback": fallback}
-        path = self.source.with_name(f"{cluster.name}.yaml")
-        path.write_text(yaml.safe_dump(values), encoding="utf-8")
-        return path
-
     def install(self, cluster, *options):
         tag = f"--set-string=image.tag={self.commit}"
-        cluster.install(tag, *options, source=self.source, values=self.values(cluster))
+        cluster.install(tag, *options, source=self.source, values=cluster.values)
         cluster.wait_for_agents()
 
     @property
@@ -46,7 +30,7 @@ class Release(NamedTuple):
 
     def upgrade(self, cluster, *options):
         """Replace this release with the current code, and keep its values."""
-        cluster.install(*options, values=self.values(cluster))
+        cluster.install(*options, values=cluster.values)
         cluster.wait_for_agents()
         wait_for(lambda: leader_image(cluster) not in {None, self.image}, "an upgraded leader")
 
@@ -70,9 +54,9 @@ def leader_image(cluster):
     return pod and pod["spec"]["containers"][0]["image"]
 
 
-def load(version, clusters, directory):
-    """Build the image of a release and import it into these clusters."""
-    commit = COMMITS[version]
+def load(clusters, directory):
+    """Build the image of the previous release and import it into these clusters."""
+    commit = COMMITS[PREVIOUS]
     source = export(Commit(commit, 0), directory / "source")
     archive = image_archive(directory / "image.tar", source, commit)
     in_parallel(lambda cluster: cluster.load_image(archive), clusters)

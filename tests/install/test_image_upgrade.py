@@ -10,7 +10,7 @@ import pytest
 
 from deploy.release import ROOT, Commit, export, run
 from testbed.install.clusters import IMAGE, build_image
-from tests.e2e.releases import FORMER_RELEASES, Program, former_commit, upgrade_and_roll_back
+from tests.e2e.releases import FORMER_RELEASE, Program, former_commit, upgrade_and_roll_back
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(1800)]
 
@@ -33,11 +33,8 @@ def agent_of(source: Path, tag: str, folder: Path) -> Iterator[Program]:
         run("buildah", "rm", container)
 
 
-@pytest.mark.parametrize("release", FORMER_RELEASES)
-async def test_a_rolling_image_upgrade_and_rollback_lose_no_endpoint(
-    release: str, tmp_path: Path
-) -> None:
-    source = export(Commit(former_commit(release), 0), tmp_path / "former")
+async def test_a_rolling_image_upgrade_and_rollback_lose_no_endpoint(tmp_path: Path) -> None:
+    source = export(Commit(former_commit(FORMER_RELEASE), 0), tmp_path / "former")
     mesh = tmp_path / "mesh"
     with agent_of(source, "former", mesh) as former, agent_of(ROOT, "newer", mesh) as newer:
         await upgrade_and_roll_back(mesh, former, newer)

@@ -11,7 +11,7 @@ from testbed.install.workload import HEALTHY, SCOPE, WEB, WITHOUT_EAST, WITHOUT_
 from testbed.waiting import wait_for
 from tests.install.diagnosis import diagnosed, pods_unreachable, zone_unreachable
 
-from .releases import in_two_waves, load, uninstall
+from .releases import in_two_waves
 
 pytestmark = [
     pytest.mark.e2e,
@@ -166,18 +166,3 @@ def test_doctor_reports_advertised_pod_addresses_and_advertising_nodes_restores_
     assert "source.advertise" in diagnosis
     traffic.settles(HEALTHY, within=RECOVERY)
     assert all(probed(east, "local").values())
-
-
-def test_clients_of_a_1_1_agent_reach_node_endpoints(deployed, west, north, tmp_path):
-    old = load("1.1", [west], tmp_path)
-    everywhere = {name: set(deployed) for name in ("spread", "imported")}
-    uninstall(west)
-    try:
-        old.install(west)
-        with sending(west, everywhere) as client:
-            client.settles(everywhere, within=RECOVERY)
-            with outages.dark(north):
-                client.settles({name: {"east", "west"} for name in everywhere})
-    finally:
-        west.install()
-        outages.forget_probe_results(west)

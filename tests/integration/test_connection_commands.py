@@ -2,10 +2,8 @@
 
 import pytest
 
-from replicator.api import queries
-from replicator.cli import drain_connections, signing
+from replicator.cli import drain_connections
 from replicator.connections.census import NoCensus
-from replicator.errors import InputError
 from replicator.node_agent.data_plane import BYPASS
 from tests.integration.drain_fixtures import cli  # noqa: F401 - a fixture
 
@@ -119,7 +117,7 @@ async def test_a_drain_with_a_delay_fails_if_connections_outlast_the_timeout(run
 
 @pytest.mark.parametrize(
     "tundra",
-    [{}, {"tundra": Census(0, uncounted=[NODE])}, {"tundra": Census(0, counts_direct=False)}],
+    [{}, {"tundra": Census(0, uncounted=[NODE])}],
 )
 async def test_a_drain_with_a_delay_does_not_take_unknown_for_zero(run, counts, tundra):
     counts(mesa=Census(0), **tundra)
@@ -142,42 +140,12 @@ async def test_an_evacuation_also_awaits_the_connections_of_the_drained_cluster(
     assert "waiting for 1 open connection" in (await run(*CLOSING, "--evacuate")).err
 
 
-async def test_an_older_agent_applies_the_drain_and_is_named(agents, run, monkeypatch):
-    monkeypatch.setitem(
-        queries.QUERIES,
-        "connections",
-        queries.QUERIES["connections"]._replace(remote_allowed=False),
-    )
-    done = await run("drain", "fjord", "--close-connections-after=5s")
-    assert (done.status, "tundra, and open ones stay: its agent is too old" in done.err) == (
-        0,
-        True,
-    )
-
-
-async def test_a_contacted_agent_that_rejects_the_delay_still_drains(agents, run, monkeypatch):
-    def reject(*_):
-        raise InputError("the body is not a valid decision")
-
-    monkeypatch.setattr(signing, "_extend", reject)
-    done = await run("drain", "fjord", "--close-connections-after=5s")
-    assert (done.status, "too old to accept a closing delay" in done.err) == (0, True)
-    assert agents["mesa"].remote_view.rules.settings
-    assert (await run(*CLOSING)).status == 1
-
-
 async def test_explain_shows_the_connections_by_cluster_and_the_nodes_without_a_count(run, counts):
     counts(tundra=Census(6, stay=NO_DELAY, uncounted=[NODE]), mesa=Census(0))
     shown = (await run("explain", "shop/cart", "--at=tundra")).out
     assert f"Open connections: 6 to fjord ({NO_DELAY})." in shown
     assert "on node n1 of tundra are unknown" in shown
     assert "Open connections: none." in (await run("explain", "shop/cart")).out
-
-
-async def test_explain_does_not_say_none_if_the_agent_counts_no_direct_connections(run, counts):
-    counts(mesa=Census(0, counts_direct=False))
-    shown = (await run("explain", "shop/cart")).out
-    assert ("Open connections: none" in shown, "too old to count" in shown) == (False, True)
 
 
 async def test_a_drain_reports_the_connections_to_members_without_waiting_for_them(run, counts):

@@ -180,15 +180,3 @@ async def test_a_drain_with_an_unusable_closing_delay_is_rejected_whole(agents, 
     done = await cli("drain", "fjord", "--close-connections-after", *words)
     assert (done.status, "--close-connections-after" in done.err) == (2, True)
     assert not agents["mesa"].remote_view.rules.settings
-
-
-async def test_a_load_balancer_that_an_agent_of_1_8_calls_lost_is_reported_as_staying(
-    cli, monkeypatch
-):
-    row = {"namespace": "shop", "service": "cart", "output": "load-balancer", "effect": "lost"}
-    row |= {"before": ["fjord"], "after": [], "ready": 0, "min_ready": 1}
-    monkeypatch.setattr(drain_views.DrainViews, "_load_balancer_rows", lambda *_: [row])
-    done = await cli("drain", "fjord", "--evacuate", "--dry-run", "--service=shop/cart")
-    assert done.status == 1
-    assert "immovable: shop/cart" in done.out
-    assert "afterwards: fjord\n" in done.out

@@ -16,7 +16,6 @@ from replicator.probing.prober import Scope
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.agent_pair import run_cli, two_clusters
-from tests.replicator.api.canned_server import answering, response
 from tests.support.fake_packets import FakePackets, RateLimitedPackets
 
 PROBE = "explain", "shop/cart", "--probe"
@@ -118,16 +117,6 @@ async def test_browsers_peers_and_invalid_bodies_trigger_no_probe(tmp_path, surr
                 assert list((await answer.json())["paths"]["/v1/probe"]) == ["post"]
         status, _ = await agents["mesa-a"].views.connections.ask("fjord", "probe?namespace=shop")
         assert (status, dialed) == (403, [])
-
-
-def test_explain_probe_reports_an_agent_without_the_probe_api_as_outdated():
-    body = b'{"error": {"code": "not_found", "message": "path not found", "cure": ""}}'
-    with (
-        answering(response("404 Not Found", body)) as client,
-        pytest.raises(CheckFailedError) as caught,
-    ):
-        client.probe("shop", "cart", None)
-    assert caught.value.code == "agent_outdated"
 
 
 @pytest.mark.parametrize(

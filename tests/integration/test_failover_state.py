@@ -163,7 +163,8 @@ async def test_turning_probes_off_discards_the_unreachable_verdict_and_restores_
         settings.current = settings.current.model_copy(update=change)
         await asyncio.sleep(2)
         assert (harness.ready(), decode(harness.checkpoint.entries, OWNER).paths) == (2, {})
-        assert ("unmatched_setting" in harness.problems()) == ("exclude" in change)
+        warnings = {row["code"] for row in harness.agents[MESA].views.status()["warnings"]}
+        assert ("unmatched_setting" in warnings) == ("exclude" in change)
 
 
 @pytest.mark.covers("PM32")

@@ -6,7 +6,6 @@ import pytest
 from structlog.testing import capture_logs
 
 from replicator.cli import signing
-from replicator.replication import decisions
 from replicator.transport.certificate_authority import issue_operator, save_pair
 from tests.replicator.cli.command import run
 
@@ -50,12 +49,6 @@ async def test_a_decision_that_has_already_ended_is_refused_and_replaces_nothing
         assert done.status == 1
         assert "your clock is 1 h 0 m behind" in done.err
         assert in_force(agents) == ["drained"]
-
-
-async def test_an_ended_decision_fails_although_an_older_agent_accepts_it(laptop, monkeypatch):
-    monkeypatch.setattr(decisions, "check_not_ended", lambda *_: None)
-    done = await laptop(-HOUR, "drain fjord --for 30m")
-    assert (done.status, "clock" in done.err, "is drained" in done.out) == (1, True, False)
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from replicator.agent.views.drains import DrainViews
 from replicator.cli import drain_wait
 from tests.install.guides import shell_blocks
 from tests.integration.drain_fixtures import cli  # noqa: F401 - a fixture
@@ -69,21 +68,6 @@ async def test_drain_wait_counts_a_cluster_that_received_the_drain_through_a_hub
     done = await run(*DRAIN, f"--timeout={1 if down else 10}s", "--output=json")
     assert (done.status, done.document["timed_out"]) == (3, timed_out)
     assert "clients in tundra may still need fjord" in done.err
-
-
-@pytest.mark.parametrize("relayed", [True, False])
-async def test_drain_wait_through_an_older_agent_requires_a_receipt_only_of_its_peers(
-    agents, run, monkeypatch, relayed
-):
-    progress = DrainViews.progress
-
-    def without_receipts(*arguments):
-        return {key: one for key, one in progress(*arguments).items() if key != "received_by"}
-
-    monkeypatch.setattr(DrainViews, "progress", without_receipts)
-    await (make_fjord_the_hub(agents) if relayed else stop(agents, "tundra"))
-    done = await run(*DRAIN, f"--timeout={10 if relayed else 1}s", "--output=json")
-    assert (done.status, done.document["timed_out"]) == (3, not relayed)
 
 
 @pytest.mark.parametrize("wait", [(), ("--wait",)])

@@ -22,7 +22,6 @@ CASES = {
     "weighted cluster": {"annotations": {"affinity": "none"}, "decision": ("weight", 50)},
     "ServiceImport": {"annotations": {"global": ""}, "export": "all"},
     "global Service and ServiceImport": {"export": "all"},
-    "plain slices": {"target": {"mode": "endpointslices"}, "decision": ("drain", "drained")},
 }
 
 

@@ -5,8 +5,6 @@ from typing import NamedTuple
 import pytest
 
 from replicator.agent.views import traces
-from replicator.agent.views.explain import Explanations
-from replicator.agent.views.status import Views
 from replicator.cli.explain_probe import check_probes
 from replicator.errors import CheckFailedError
 from replicator.probing.result import Result
@@ -376,39 +374,6 @@ async def test_a_spoke_says_what_it_cannot_ask_and_the_hub_names_the_cause(folde
         assert "not exported by mesa, for a reason that is unknown here" in out
         at_hub = await agents.command("doctor", at="tundra")
         assert "in mesa has ready pods but is not exported" in at_hub.out.splitlines()[0]
-
-
-@in_virtual_time
-async def test_an_agent_without_traces_still_shows_its_unserved_services(
-    folder, capsys, monkeypatch
-):
-    def without_new_keys(method):
-        def answer(views, *arguments):
-            document = method(views, *arguments)
-            for key in ("traces", "cause", "export_cure"):
-                if views.replica.own.origin == "mesa":
-                    document.pop(key, None)
-            return document
-
-        return answer
-
-    monkeypatch.setattr(Views, "status", without_new_keys(Views.status))
-    monkeypatch.setattr(Explanations, "explain", without_new_keys(Explanations.explain))
-    async with cart_in_mesa(folder, capsys) as agents:
-        agents.deploy("mesa", annotations={})
-        await agents.settle()
-        out = await check_report(agents, "selects no pod in fjord", "selector", 0)
-        assert "not exported by mesa, for a reason that is unknown here" in out
-        agents.deploy("mesa", "web", pod=None)
-        agents.deploy("mesa", "pay", pod="unready")
-        await agents.decide("fjord", "drain", "fjord", "drained-last")
-        await agents.settle()
-        done = await agents.command("doctor")
-        assert done.out.startswith(
-            "shop/web: clients in mesa have no ready endpoint because fjord is drained"
-        )
-        assert "shop/pay: warning: clients in mesa have no ready endpoint" in done.out
-        assert done.status == 1
 
 
 @in_virtual_time

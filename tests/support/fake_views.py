@@ -38,6 +38,7 @@ def item(address: str = "10.20.1.4", **changes: Any) -> Json:
         "zone": "fjord-a",
         "node": "worker-1",
         "pod": "cart-7d9f",
+        "cluster": "fjord",
     } | changes
 
 
@@ -82,7 +83,6 @@ def cluster(name: str, **changes: Any) -> Json:
         "state": "fresh",
         "elements": 1200,
         "tombstones": 7,
-        "shard": 0,
         "addresses_hidden": 0,
         "services": 40,
         "head": {
@@ -111,6 +111,23 @@ def side(kind: str, **changes: Any) -> Json:
         "error": None,
     }
     return {"kind": kind, "synced": True, "resources": [resource], "counters": {}} | changes
+
+
+def path(cluster: str, **changes: Any) -> Json:
+    """Return the probe verdict on a cluster that is reachable and not in use."""
+    flags = "blocked", "unanswered", "never_worked", "refused", "recovering", "suspect"
+    samples = "serves", "at_risk", "without_alternative", "unprobed"
+    return {
+        "cluster": cluster,
+        "state": "reachable",
+        "detail": "",
+        "cause": "none",
+        "unreachable_zones": [],
+        "failing_services": [],
+        **dict.fromkeys(("since", "unreachable_nodes", "packet_loss", "drain_leaves")),
+        **dict.fromkeys(flags, False),
+        **{name: {"count": 0, "names": []} for name in samples},
+    } | changes
 
 
 def good_status() -> Json:
@@ -195,7 +212,7 @@ class FakeViews:
         return iter(copy.deepcopy(found))
 
     def routed(self, chosen: Selection) -> Iterator[Json]:
-        return self.endpoints(chosen)
+        return ({"priority": 0} | row for row in self.endpoints(chosen))
 
     def explain(self, key: ServiceKey, address: str | None) -> Json:
         rows = self.endpoints(Selection(key.namespace, key.name))
@@ -203,7 +220,7 @@ class FakeViews:
         told = [{"item": row, "told": [f"{row['address']} is here.", "So it is."]} for row in found]
         about = {"cluster": "fjord", "namespace": key.namespace, "service": key.name}
         short = [f"fjord: {len(told)} ready there."] if told else []
-        about |= {"address": address, "told": short}
+        about |= {"address": address, "told": short, "unexplained": False, "cause": None}
         return about | {"endpoints": told, "notes": ["all is well"]}
 
     def timelines(self, _: ServiceKey) -> tuple[Json, Json]:

@@ -87,40 +87,25 @@ groups:
           summary: Probes cannot reach zone {{ $labels.zone }} of cluster {{ $labels.cluster }}; traffic avoids it where possible.
           command: replicator doctor
       # Each service has its own alert, because Alertmanager notifies, routes and silences by labels.
-      # The term after `or` covers only the agents before 1.13, which name no service.
       - alert: ReplicatorServicesOnLastResort
-        expr: >-
-          max without (instance, pod, state) (replicator_service_state{state="last_resort"})
-          or max without (instance, pod, outcome, fault) (
-          replicator_routed_services{outcome="last_resort",fault="true"} > 0
-          unless ignoring (outcome, fault, version) replicator_build_info{version!~"0[.].*|1[.]([0-9]|1[0-2])[.].*"}
-          )
+        expr: max without (instance, pod, state) (replicator_service_state{state="last_resort"})
         for: 1m
         keep_firing_for: 2m
         labels: {severity: critical, outcome: last_resort, fault: "true"}
         annotations:
           summary: >-
-            {{ if not $labels.name }}{{ $value }} service(s) have
-            {{- else if eq $labels.name "others" }}{{ $value }} more service(s) have
-            {{- else }}{{ $labels.name }} has{{ end }}
+            {{ if eq $labels.name "others" }}{{ $value }} more service(s) have{{ else }}{{ $labels.name }} has{{ end }}
             only endpoints that fail probes or are in stale or drained clusters.
           services: "{{ $labels.name }}"
           command: replicator doctor
       - alert: ReplicatorServicesWithoutEndpoints
-        expr: >-
-          max without (instance, pod, state) (replicator_service_state{state="unserved"})
-          or max without (instance, pod, outcome, fault) (
-          replicator_routed_services{outcome="no_endpoints",fault="true"} > 0
-          unless ignoring (outcome, fault, version) replicator_build_info{version!~"0[.].*|1[.]([0-9]|1[0-2])[.].*"}
-          )
+        expr: max without (instance, pod, state) (replicator_service_state{state="unserved"})
         for: 1m
         keep_firing_for: 2m
         labels: {severity: critical, outcome: no_endpoints, fault: "true"}
         annotations:
           summary: >-
-            {{ if not $labels.name }}{{ $value }} service(s) have
-            {{- else if eq $labels.name "others" }}{{ $value }} more service(s) have
-            {{- else }}{{ $labels.name }} has{{ end }}
+            {{ if eq $labels.name "others" }}{{ $value }} more service(s) have{{ else }}{{ $labels.name }} has{{ end }}
             pods, but no endpoint that clients can use.
           services: "{{ $labels.name }}"
           command: replicator doctor

@@ -9,7 +9,7 @@
 {{- /* Another name label keeps these pods out of the agents' Services and policies. */}}
 {{- $labels := dict "app.kubernetes.io/name" (printf "%s-node-agent" .Chart.Name) "app.kubernetes.io/instance" .Release.Name }}
 {{- $orders := printf "%s-connections" $base | trunc 63 | trimSuffix "-" }}
-{{- /* `helm upgrade --reuse-values` from 1.3 supplies no defaults for the placement and resources. */}}
+{{- /* Helm drops a value that is set to null, together with its default. */}}
 {{- $selector := merge (dict "kubernetes.io/os" "linux") (.Values.nodeAgent.nodeSelector | default dict) }}
 {{- $tolerations := dig "tolerations" (list (dict "operator" "Exists")) .Values.nodeAgent }}
 {{- $resources := dig "resources" (dict "requests" (dict "cpu" "50m" "memory" "64Mi")) .Values.nodeAgent }}

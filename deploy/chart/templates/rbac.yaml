@@ -4,10 +4,12 @@
 {{- $shadow := eq ($target.mode | default "mcs") "shadow" }}
 {{- /* Shadow mode is read-only unless it has canary namespaces. */}}
 {{- $mcs := or (eq ($target.mode | default "mcs") "mcs") (and $shadow (not (empty $target.canary))) }}
-{{- $slices := or $mcs (eq ($target.mode | default "") "endpointslices") }}
 {{- $nodes := ne ($source.advertise | default "pods") "pods" }}
 {{- if and $nodes (eq $source.export "all") }}
 {{- fail "config.source.advertise would open node ports for every Service; set config.source.export to service-export or annotated" }}
+{{- end }}
+{{- if .Values.config.lease.name }}
+{{- fail "config.lease.name is no longer a setting; stop all of this cluster's agents, remove it, and then upgrade" }}
 {{- end }}
 {{- $companions := or $mcs $nodes .Values.healthServices }}
 {{- $read := "[get, list, watch]" }}
@@ -41,8 +43,8 @@ rules:
   {{- end }}
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
-    verbs: {{ ternary $write $read $slices }}
-  {{- if $slices }}
+    verbs: {{ ternary $write $read $mcs }}
+  {{- if $mcs }}
   # OpenShift requires this for addresses inside the cluster's own networks.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices/restricted]
@@ -119,7 +121,7 @@ rules:
     verbs: [create]
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
-    resourceNames: [{{ .Values.config.lease.name | default (printf "replicator-%s" .Values.config.cluster) | quote }}]
+    resourceNames: ["replicator-{{ .Values.config.cluster }}"]
     verbs: [get, update]
   - apiGroups: [""]
     resources: [pods]

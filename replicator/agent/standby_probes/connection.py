@@ -78,7 +78,7 @@ class LeaderConnection:
         try:
             link = await self.dialer.dial(url, self.cluster, _DIAL_SECONDS, STANDBY_PATH)
         except PeerRefusedError as error:
-            # A leader of version 1.5 does not know the path.
+            # A leader that is shutting down, or has become a standby, responds with 404.
             return "" if error.status == HTTPStatus.NOT_FOUND else error.message, 0.0
         except ReplicatorError as error:
             return error.message, 0.0

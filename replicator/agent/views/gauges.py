@@ -152,7 +152,6 @@ class Gauges:
         offsets = clock_offsets(self.replica.sessions.values(), self.replica.me.cluster)
         for cluster, measured in offsets.items():
             metrics.clock_offset_seconds.labels(cluster=cluster).set(measured.offset_ns * _NS)
-            metrics.clock_skew_seconds.labels(cluster=cluster).set(measured.offset_ns * _NS)
         needed = {peer for peer in self.remote_view.expected() if not self.links.is_left_out(peer)}
         metrics.peer_connected.clear()
         for peer in connected | needed:
@@ -215,8 +214,6 @@ class Gauges:
             for reason, total in errors.items():
                 metrics.set_total(metrics.materialize_errors.labels(reason), total)
             metrics.set_total(metrics.materialize_conflicts, conflicts)
-            metrics.set_total(metrics.materialize_fight, conflicts)
-            metrics.set_total(metrics.watchdog, errors.get("timeout", 0))
         if shadow is not None:
             services, agree = shadow.counts
             metrics.shadow_services.labels(verdict="agree").set(agree)

@@ -19,7 +19,7 @@ from replicator.agent.publisher import Publisher
 from replicator.agent.startup_gates import StartupGates
 from replicator.agent.storage.recorder import Recorder
 from replicator.agent.views.ignored_inputs import IgnoredInputs
-from replicator.diagnosis.compat import is_new_warning
+from replicator.diagnosis.codes import Trait, rule_of
 from replicator.formats.errors import ErrorText
 from replicator.origins.quota import OVER_QUOTA
 from replicator.replication.clocks import clock_problems
@@ -51,7 +51,11 @@ def readable(all_problems: Iterable[Problem]) -> list[Problem]:
 
 def problem_rows(problems: Iterable[Problem], *, warnings: bool = False) -> list[ErrorText]:
     """Return the ``problems`` of the status document, or its ``warnings``."""
-    chosen = (problem for problem in problems if is_new_warning(problem) == warnings)
+    chosen = (
+        problem
+        for problem in problems
+        if (Trait.WARNING in rule_of(problem.code).traits) == warnings
+    )
     return [cast("ErrorText", problem.to_json()) for problem in chosen]
 
 

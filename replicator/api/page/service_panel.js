@@ -30,9 +30,8 @@ function openConnections({ data: count, error }) {
   return isRecent ? renderCount(count) : [paragraph("Counting open connections …", "quiet")];
 }
 
-function renderCount({ node_agents: nodeAgents, items, uncounted: gaps, counts_direct: countsDirect, excluded_nodes: excluded }) {
+function renderCount({ node_agents: nodeAgents, items, uncounted, excluded_nodes: excluded }) {
   if (!nodeAgents) return [make("p", { className: "quiet" }, "Only new connections follow a route, and open ones stay: this cluster has no node agents.")];
-  const uncounted = countsDirect ? gaps : [...gaps, { reason: "its agent is too old to count those of ingress controllers and headless clients" }];
   const none = excluded ? "none on the covered nodes" : "none";
   const rows = items.map((row) => `${row.connections} to ${row.cluster ?? "no cluster"} (${row.stay ?? "to be closed"})`);
   const where = ({ nodes }) => (nodes ? ` on ${plural(nodes.count, "node")} (${nodes.names.join(", ")})` : "");

@@ -14,13 +14,8 @@ T = TypeVar("T")
 class Rows(TypedDict, Generic[T]):
     """A list response."""
 
+    # Do not inherit from this: pydantic would leave the type of the items out of the schema.
     items: list[T]
-
-
-class Page(Rows[T]):
-    """One page of a list, with the total number of items."""
-
-    total: int
 
 
 class Failure(TypedDict):

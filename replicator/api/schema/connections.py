@@ -37,7 +37,7 @@ class ConnectionCount(TypedDict):
 
     ``age_seconds`` is the time since the count began; null if there is none. ``excluded_nodes`` is
     present if the DaemonSet leaves out nodes on purpose. Their connections are not counted.
-    An agent before 1.8 omits ``counts_direct``, and the connections that bypass kube-proxy.
+    ``counts_direct`` is always true: the count includes the connections that bypass kube-proxy.
     """
 
     node_agents: bool

@@ -40,18 +40,7 @@ class FormerDecision(DecisionRow):
     lapsed: bool
 
 
-class DecisionImpact(TypedDict):
-    """The local effect of a decision; ``policy`` and ``decision`` are deprecated."""
-
-    changed: bool
-    services: int
-    elements: int
-    kept: int
-    policy: str
-    decision: str | None
-
-
-class TakenDecision(DecisionRow, DecisionImpact):
+class TakenDecision(DecisionRow):
     """An accepted decision, its effect, and the clusters that confirmed it (``told``)."""
 
     about: str

@@ -6,7 +6,6 @@ from typing import Any, Literal, NotRequired
 
 from typing_extensions import TypedDict
 
-from replicator.api.schema.common import Page, Rows
 from replicator.api.schema.decisions import FormerDecision
 from replicator.formats.items import EndpointItem
 from replicator.formats.status import HeadRow
@@ -47,9 +46,10 @@ class RouteChange(TypedDict):
     """Whether shadow mode keeps the route from being applied."""
 
 
-class RouteTimeline(Rows[RouteChange]):
+class RouteTimeline(TypedDict):
     """The changes after ``since``, oldest first. If ``truncated``, earlier ones were dropped."""
 
+    items: list[RouteChange]
     since: str | None
     """Null if this agent has no route for the service."""
     truncated: bool
@@ -62,16 +62,18 @@ class SharedRouteChange(RouteChange):
     count: int
 
 
-class RouteChanges(Rows[SharedRouteChange]):
+class RouteChanges(TypedDict):
     """The latest changes of all services, oldest first."""
 
+    items: list[SharedRouteChange]
     truncated: bool
     """Whether earlier changes are left out. Otherwise the list begins when this agent took over."""
 
 
-class EndpointHistory(Rows[PastChange]):
+class EndpointHistory(TypedDict):
     """The changes that arrived after ``since``, oldest first."""
 
+    items: list[PastChange]
     unchanged: list[EndpointItem]
     """Up to 100 current endpoints that have no listed change."""
     unchanged_total: int
@@ -79,9 +81,8 @@ class EndpointHistory(Rows[PastChange]):
     since: str
     truncated: bool
     """Whether earlier changes are left out. Otherwise `since` is the agent's start."""
-    routes: NotRequired[RouteTimeline]
-    verdicts: NotRequired[RouteTimeline]
-    """Agents before 1.11 record neither routes nor verdicts."""
+    routes: RouteTimeline
+    verdicts: RouteTimeline
 
 
 class Offer(TypedDict):
@@ -114,9 +115,11 @@ class ServiceRow(TypedDict):
     """Null if no client in this cluster follows a route of the service."""
 
 
-class ServicePage(Page[ServiceRow]):
+class ServicePage(TypedDict):
     """A page of services."""
 
+    items: list[ServiceRow]
+    total: int
     affected: NotRequired[int]
     """The number of services, searched for or not, with an abnormal route or several writers."""
 
@@ -132,9 +135,10 @@ class StatedChange(TypedDict):
     address: str | None
 
 
-class StatedChanges(Rows[StatedChange]):
+class StatedChanges(TypedDict):
     """Changes up to timestamp ``to``. Continue from there until ``complete`` is true."""
 
+    items: list[StatedChange]
     to: str
     complete: bool
     collected: bool

@@ -98,7 +98,7 @@ class Explanation(TypedDict):
     service_exists: bool
     cause: NotRequired[TraceRow | None]
     out_of_use: NotRequired[str]
-    unexplained: NotRequired[bool]
+    unexplained: bool
     export_cure: NotRequired[str]
     export_cause: NotRequired[str]
     failed_opt_ins: NotRequired[list[ErrorText]]

@@ -89,5 +89,5 @@ class DrainProgress(TypedDict):
     pending: int
     shadowed: int
     error: str | None
-    received_by: NotRequired[list[str]]
-    """The other clusters that have confirmed the drain, also through relays. Since 1.11."""
+    received_by: list[str]
+    """The other clusters that have confirmed the drain, also through relays."""

@@ -226,7 +226,7 @@ def _traffic_errors(fault: Fault) -> Iterator[tuple[str, str]]:
     if fault.expected is not Traffic.MOVES:
         if explicit:
             yield "failover", "applies only with `traffic: moves`; set that or remove the limit"
-    # Scripts for version 1.0 may have a short region-lost, and must remain valid.
+    # A region-lost may be shorter than the default limit.
     elif fault.lasts < fault.failover and (explicit or fault.fault is not Kind.REGION_LOST):
         yield "for", f"is shorter than the failover limit; use at least {fault.failover:g}s"
 

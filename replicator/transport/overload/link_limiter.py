@@ -26,14 +26,6 @@ class Bounds:
     links_per_peer: Annotated[int, Interval(ge=4, le=10_000)] = 8
     """Maximum number of links from one cluster, across all its agents."""
     quota: Quota = DEFAULT_QUOTA
-    frame: str | None = None
-    """Deprecated and ignored: the maximum frame size is fixed."""
-    entry: str | None = None
-    """Deprecated and ignored: the maximum entry size is fixed."""
-    handshakes: int | None = None
-    """Deprecated and ignored: pending connections are limited automatically."""
-    handshakes_per_address: int | None = None
-    """Deprecated and ignored: pending connections are limited automatically."""
 
 
 class LinkLimiter:

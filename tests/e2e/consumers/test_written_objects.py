@@ -1,21 +1,12 @@
 """The agent's objects resemble those of Kubernetes, and outlast releases in other clusters."""
 
-import asyncio
-from contextlib import AsyncExitStack
-
 import pytest
-import yaml
 
-from deploy.release import Commit, export
-from testbed.agent_programs import agent_of
-from testbed.kube.api import Api
-from testbed.objects import NAMESPACE, SERVICE_LABEL, SERVICES, SLICES, readiness
+from testbed.objects import NAMESPACE, SERVICES
 from tests.e2e.multicluster import export_of, exports_in, imports_in, of_service
-from tests.e2e.releases import former_commit
 
 pytestmark = [pytest.mark.e2e, pytest.mark.asyncio(loop_scope="session")]
 LOCAL, REMOTE = "10.20.0.1", "10.40.0.1"
-RELEASE_1_7 = "9fc5b7bc"
 PORTS = [
     {"name": "http", "port": 80, "targetPort": 8080, "appProtocol": "http"},
     {"name": "metrics", "port": 9090},
@@ -145,49 +136,3 @@ async def test_an_import_with_a_policy_stays_until_its_user_deletes_it(
     await fjord.routes(before.derived["metadata"]["name"])
     await fjord.api.delete(f"{imports_in()}/{name}")
     await shared_mesh.expect_none("fjord", name, seconds=20)
-
-
-@pytest.mark.slow
-async def test_an_upgrade_from_1_7_and_a_rollback_keep_every_endpoint_ready(
-    fjord, mesa, name, tmp_path
-):
-    checkout = export(Commit(former_commit(RELEASE_1_7), 0), tmp_path / "former")
-    health = yaml.safe_load(fjord.config.read_text())["health"]
-    async with AsyncExitStack() as stack:
-        probe = await stack.enter_async_context(Api(f"http://{health}"))
-        former = agent_of("fjord", fjord.config, probe, checkout)
-        stack.push_async_callback(former.kill)
-        await fjord.agent.stop()
-        await former.start()
-        await fjord.export(name, LOCAL)
-        await mesa.export(name, REMOTE)
-        front = await deploy_front(fjord, name)
-        derived = (await derived_with(fjord, name, 80))["metadata"]
-        await fjord.routes(front, LOCAL)
-        await fjord.routes(derived["name"], LOCAL, REMOTE)
-        query = {"labelSelector": f"{SERVICE_LABEL} in ({front},{derived['name']})"}
-        states = []
-
-        async def record():
-            async for found in fjord.api.states(SLICES, query):
-                state = {s["metadata"]["uid"]: (s["ports"], readiness([s])) for s in found}
-                states.append(state)
-
-        async def switch(old, new, target_port, references):
-            await old.stop()
-            await new.start()
-            assert (await derived_with(fjord, name, target_port))["metadata"]["uid"] == derived[
-                "uid"
-            ]
-            await fjord.api.wait_for(
-                SLICES,
-                lambda found: sum("targetRef" in s["endpoints"][0] for s in found) == references,
-                what=f"{references} slices have a targetRef",
-                query=query,
-            )
-
-        stack.callback(asyncio.create_task(record()).cancel)
-        await switch(former, fjord.agent, 8080, references=2)
-        await switch(fjord.agent, former, 80, references=0)
-        await former.stop()
-        assert states == [states[0]] * 5  # Each switch updates the two local slices once.

@@ -10,7 +10,7 @@ from clusters.model import ServiceKey
 
 _HOLDERS = (
     *("key", "service", "kind", "scope", "target", "view", "manifest"),
-    *("paths", "anchors", "orders", "pod"),
+    *("paths", "orders", "pod"),
 )
 """The attributes through which an argument can belong to a service."""
 

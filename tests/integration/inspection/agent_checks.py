@@ -110,9 +110,6 @@ def check_decisions(look):
     assert _settings(look.get("/v1/decisions")["items"]) == settings
     history = look.forwarded("history")["items"]
     assert _settings(row for row in history if not row["replaced"]) == settings
-    policies = {row["cluster"]: row["setting"] for row in look.document("policies")["items"]}
-    drained = {name for (_, name), setting in settings.items() if setting == "drained-last"}
-    assert {name for name, setting in policies.items() if setting != "undrained"} == drained
 
 
 def check_routed_and_export(look):

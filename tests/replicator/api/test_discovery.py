@@ -41,18 +41,18 @@ def test_prometheus_gets_a_target_for_each_tcp_port_with_its_labels() -> None:
 
 def test_envoy_assignment_prefers_the_local_cluster_and_reports_health() -> None:
     items = [
-        item("10.20.1.4", ports=PORTS),
-        item("10.20.1.5", ports=PORTS, ready=False),
-        item("10.40.1.4", ports=PORTS, tag="mesa:5", ready=False, terminating=True),
+        item("10.20.1.4", ports=PORTS, priority=0),
+        item("10.20.1.5", ports=PORTS, ready=False, priority=0),
+        item("10.40.1.4", ports=PORTS, cluster="mesa", priority=1, ready=False, terminating=True),
     ]
-    document = rest_assignment("shop/cart/admin", routed_hosts(items, "fjord"))
+    document = rest_assignment("shop/cart/admin", routed_hosts(items))
     places = [(one["locality"]["region"], one["priority"]) for one in document["endpoints"]]
     assert places == [("fjord", 0), ("mesa", 1)]
     rows = [row for one in document["endpoints"] for row in one["lb_endpoints"]]
     assert [row["health_status"] for row in rows] == ["HEALTHY", "UNHEALTHY", "DRAINING"]
     ports = {row["endpoint"]["address"]["socket_address"]["port_value"] for row in rows}
     assert ports == {9000}
-    elsewhere = rest_assignment("shop/cart", routed_hosts(items[2:], "fjord"))
+    elsewhere = rest_assignment("shop/cart", routed_hosts(items[2:]))
     assert elsewhere["endpoints"][0]["priority"] == 0
 
 
@@ -83,7 +83,7 @@ class CountingViews(FakeViews):
     def routed(self, chosen: Selection) -> Iterator[Json]:
         for number in range(3000 if chosen.service is None else 100):
             self.taken += 1
-            yield item(f"10.20.{number >> 8}.{number & 255}")
+            yield item(f"10.20.{number >> 8}.{number & 255}", priority=0)
 
 
 async def test_large_concurrent_requests_yield_to_the_event_loop(
@@ -156,7 +156,10 @@ async def test_an_unknown_discovery_path_returns_404_with_the_valid_paths(
 async def test_envoys_default_port_ignores_a_port_that_only_a_remote_cluster_has(
     discovery, http, views
 ):
-    views.items = [item(ports=PORTS[:1]), item("10.40.1.4", ports=PORTS, tag="mesa:5")]
+    views.items = [
+        item(ports=PORTS[:1]),
+        item("10.40.1.4", ports=PORTS, tag="mesa:5", cluster="mesa"),
+    ]
     url = f"http://{discovery.address}/v3/discovery:endpoints"
     async with http.post(url, json={"resource_names": ["shop/cart"]}) as answer:
         text = await answer.text()
@@ -176,6 +179,6 @@ async def test_envoy_sees_a_host_fail_for_one_poll_before_it_is_removed(discover
 
     views.items = [item()]
     await poll()
-    views.items = [item("10.40.1.4", tag="mesa:5")]
+    views.items = [item("10.40.1.4", tag="mesa:5", cluster="mesa")]
     assert await poll() == [(0, "HEALTHY"), (1, "UNHEALTHY")]
     assert await poll() == [(0, "HEALTHY")]

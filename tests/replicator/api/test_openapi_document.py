@@ -8,7 +8,6 @@ import aiohttp
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator
 
-from replicator.api.compat import UNSIGNED_WRITES
 from replicator.api.server import OperatorServer
 
 
@@ -31,8 +30,6 @@ async def test_every_documented_path_allows_exactly_its_documented_methods(
         async with http.put(url) as answer:
             assert answer.status == 405, path
             allowed = set(answer.headers["Allow"].split(", ")) - {"HEAD"}
-            if path in UNSIGNED_WRITES:  # This POST only returns an error, so it is not documented.
-                allowed.remove("POST")
             assert allowed == {method.upper() for method in methods}, path
 
 

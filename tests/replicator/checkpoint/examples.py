@@ -5,7 +5,7 @@ from replicator.checkpoint.document import (
 )
 from replicator.origins.decisions import Decision, Subject
 from replicator.probing.groups import ServicePort
-from replicator.probing.saved_state import PathState
+from replicator.probing.saved_state import ACCEPTED, PathState
 from replicator.routing.model import DataPath, Reachability, VerdictScope
 from tests.support.probing import CART
 
@@ -16,5 +16,6 @@ DRAIN = Decision("drain", Subject("west"), "drained", 2, "kim", 5, signature=b"s
 def example(**zones):
     path = DataPath(Reachability.UNREACHABLE, 7, 2, "why")
     verdicts = {VerdictScope(zone=name): one for name, one in zones.items()}
-    paths = {"west": PathState(path, (ServicePort(CART, 80, "IPv4"),), 1, verdicts)}
+    verdicts[ServicePort(CART, 80, "IPv4").scope] = ACCEPTED
+    paths = {"west": PathState(path, 1, verdicts)}
     return Checkpoint((DRAIN,), (), paths, {"west": 9}, {"north": 0})

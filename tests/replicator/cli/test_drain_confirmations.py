@@ -3,18 +3,17 @@
 import pytest
 
 from replicator.cli.drain_confirmations import Confirmations
-from replicator.errors import InputError, UnreachableError
+from replicator.errors import UnreachableError
 
 DONE = {"received": True, "pending": 0}
 WRITING = {"received": True, "pending": 2, "error": "forbidden"}
 UNTOLD = {"received": False}
 DOWN = UnreachableError("down")
-TOO_OLD = InputError("no such path", code="not_found")
 ALONE = DONE | {"received_by": []}
 
 
-def after(rounds, told=(), untold=()):
-    drain = {"cluster": "old", "told": told, "untold": untold}
+def after(rounds, told=()):
+    drain = {"cluster": "old", "told": told}
     confirmations = Confirmations(drain, ["hub", "old", "rest"])
     for answers in rounds:
         confirmations.note(answers)
@@ -29,7 +28,6 @@ def after(rounds, told=(), untold=()):
         ([WRITING], "2 services not written yet; forbidden", True),
         ([WRITING, DOWN], "2 services not written yet; forbidden", True),
         ([DOWN], "down", False),
-        ([WRITING, TOO_OLD], "its agent is too old; upgrade it", False),
         ([DONE | {"shadowed": 1}], "it is in shadow mode for 1 service", False),
     ],
 )
@@ -45,21 +43,19 @@ def test_an_unconfirmed_cluster_is_awaited_only_if_it_may_still_write(answers, r
 
 
 @pytest.mark.parametrize(
-    ("hub", "rest", "untold", "has_spread"),
+    ("hub", "rest", "has_spread"),
     [
-        (ALONE, DOWN, [], False),
-        (ALONE, WRITING, [], True),
-        (DONE | {"received_by": ["old"]}, DOWN, [], False),
-        (DONE | {"received_by": ["rest"]}, DOWN, [], True),
-        (DOWN, DOWN, [], False),
-        (DONE, DOWN, ["rest"], False),
-        (DONE, DOWN, [], True),
+        (ALONE, DOWN, False),
+        (ALONE, WRITING, True),
+        (DONE | {"received_by": ["old"]}, DOWN, False),
+        (DONE | {"received_by": ["rest"]}, DOWN, True),
+        (DOWN, DOWN, False),
     ],
 )
 def test_the_relay_and_the_remaining_clusters_are_asked_until_the_drain_has_spread(
-    hub, rest, untold, has_spread
+    hub, rest, has_spread
 ):
-    confirmations = after([{"hub": hub, "old": DOWN, "rest": rest}], untold=untold)
+    confirmations = after([{"hub": hub, "old": DOWN, "rest": rest}])
     assert confirmations.result()["reached_nobody"] is not has_spread
     assert (confirmations.to_ask() == {"hub", "rest"}) is not has_spread
 

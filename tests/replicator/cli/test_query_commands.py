@@ -125,7 +125,7 @@ def test_endpoints_in_json_have_exactly_the_fields_of_item(
     assert document == {"items": [item()]}
     assert set(document["items"][0]) == {
         *("kind", "tag", "namespace", "service", "address", "ports", "ready", "serving"),
-        *("terminating", "hostname", "zone", "node", "pod"),
+        *("terminating", "hostname", "zone", "node", "pod", "cluster"),
     }
 
 

@@ -123,6 +123,7 @@ def test_a_certificate_rejected_by_a_peer_exits_4(capsys: Capture, served: Serve
     error = {
         "code": "certificate_refused",
         "message": "own certificate expired",
+        "reason": "expired",
         "cure": "renew it",
     }
     refused = peer("fjord", state="refused", last_error=error, digest_equal=None)
@@ -363,19 +364,13 @@ def test_shadow_mode_is_summarized_in_one_line(capsys: Capture, served: ServedVi
     assert done.status == 0
 
 
-@pytest.mark.parametrize(
-    "path",
-    sorted(ROOT.glob("tests/data/releases/*/status.json")),
-    ids=lambda path: path.parent.name,
-)
-def test_status_gives_the_cause_of_a_fault_that_an_earlier_release_reports(
-    capsys, served, monkeypatch, path
+def test_status_gives_the_cause_of_a_fault_that_the_previous_release_reports(
+    capsys, served, monkeypatch
 ):
-    document = json.loads(path.read_text())
+    document = json.loads((ROOT / "tests/data/releases/status.json").read_text())
     problem = {"code": "journal_failing", "message": "the disk is full", "cure": "free space"}
     document["problems"] = [problem]
-    if "findings" in document:
-        document["findings"].append(problem | {"exit_status": 1, "about": None, "key": "disk"})
+    document["findings"].append(problem | {"exit_status": 1, "about": None, "key": "disk"})
     monkeypatch.setattr("replicator.api.client.AgentClient.status", lambda _: document)
     done = status(capsys, served)
     assert (done.status, done.err.count("the disk is full; free space")) == (1, 1)

@@ -101,7 +101,6 @@ async def test_the_longest_delay_applies_even_after_the_other_order_has_ended():
     add_peers(region, close_connections_after="1h")
     region.decide(DRAIN)
     assert [await direct(region, wait) for wait in (0, 10, 3589, 1)] == [set(), set(), set(), WEST]
-    assert orders.decode({orders.KEY_V1: region.config_map.entries[orders.KEY_V1]}).orders == ()
 
 
 async def test_a_new_leader_closes_no_direct_connection_before_it_has_reviewed_every_service():

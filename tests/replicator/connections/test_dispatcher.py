@@ -34,11 +34,10 @@ async def test_an_order_forbids_probes_if_the_service_port_is_one_that_probes_sk
     assert [order.target.probe for order in east.document.orders] == [probe]
 
 
-async def test_the_outage_of_one_service_is_left_out_of_the_entry_for_1_3_node_agents():
+async def test_the_outage_of_one_service_closes_its_connections():
     east = Region()
     east.router.set_paths({"west": unreachable_in(service=CART)})
     assert await east.closed() == WEST
-    assert orders.decode({orders.KEY_V1: east.config_map.entries[orders.KEY_V1]}).orders == ()
 
 
 async def test_an_outage_order_lasts_as_long_as_its_verdict():

@@ -7,12 +7,12 @@ import pytest
 
 from clusters.model import ChangeOp, Endpoint, Priority
 from clusters.names import source_cluster_of
-from clusters.slices.compat import in_format_1_0
 from clusters.slices.observed import observe
 from replicator.controllers.gap_guard import GRACE_SECONDS, guarded
 from replicator.origins.decisions import Subject
 from tests.clusters.makers import CART, object_of
 from tests.support.routing_harness import WEB, RoutingHarness
+from tests.support.slice_format_1_0 import in_format_1_0
 
 LOCAL = {"10.1.0.1"}
 WEST, NORTH = {"10.2.0.1", "10.2.0.2"}, {"10.3.0.1", "10.3.0.2"}

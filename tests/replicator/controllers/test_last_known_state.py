@@ -7,7 +7,6 @@ from hypothesis import strategies as st
 from clusters.addresses import AllowLists
 from clusters.model import ChangeOp, Endpoint, Priority
 from clusters.names import LABEL_PROXIED, derived_name, source_cluster_of
-from clusters.slices.compat import in_format_1_0
 from replicator.origins.decisions import Subject
 from replicator.routing.model import Output
 from replicator.routing.staleness import Policy, Rule
@@ -15,6 +14,7 @@ from testbed.virtual.object_store import content_of
 from tests.clusters.makers import CART
 from tests.clusters.multicluster.import_store import export
 from tests.support.routing_harness import WEB, RoutingHarness
+from tests.support.slice_format_1_0 import in_format_1_0
 
 BOTH = {"west", "north"}
 DRAIN_WEST = "drain", Subject("west"), "drained"

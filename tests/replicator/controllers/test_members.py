@@ -10,39 +10,14 @@ from clusters.names import LABEL_PROXIED, derived_name, source_cluster_of
 from replicator.origins.decisions import Subject
 from replicator.routing.model import DataPath, Loss, Output, Reachability, Reason, RouteOutcome
 from replicator.routing.staleness import Policy, Rule
-from tests.clusters.makers import CART, entry, object_of, slice_of
+from tests.clusters.makers import CART, object_of
 from tests.clusters.multicluster.import_store import export
-from tests.support.routing_harness import CONTROLLER, NETWORKS, WEB, RoutingHarness, unreachable_in
+from tests.replicator.controllers.members import HEADLESS, clashing, names, publish, run_locally
+from tests.support.routing_harness import WEB, RoutingHarness, unreachable_in
 
 WEST, WEST_CART = Subject("west"), Subject("west", "shop", "cart")
-HEADLESS = {"clusterIP": "None"}
 EVERYONE = {"west-0": {"10.2.0.1"}, "west-1": {"10.2.0.2"}, "north-0": {"10.3.0.1"}}
 ONLY_NORTH = {"north-0": {"10.3.0.1"}}
-
-
-def publish(east, cluster, *hostnames, **fields):
-    east.remote[cluster] = [
-        Endpoint(f"10.{NETWORKS[cluster]}.0.{n}", WEB, hostname=name, zone=f"z{n}", **fields)
-        for n, name in enumerate(hostnames, 1)
-    ]
-
-
-def run_locally(east, *hostnames, service="cart"):
-    entries = [entry(f"10.1.0.{n}") | {"hostname": name} for n, name in enumerate(hostnames, 1)]
-    manifest = slice_of("cart-abc", *entries, service=service)
-    manifest["metadata"]["labels"] |= CONTROLLER
-    east.store.put(manifest)
-
-
-def names(east, seconds=0.0):
-    """The addresses of each hostname in the managed slices, as CoreDNS reads them."""
-    east.settle(seconds)
-    found = {}
-    for one in east.slices():
-        for item in one["endpoints"]:
-            if item["conditions"]["ready"]:
-                found.setdefault(item.get("hostname"), set()).update(item["addresses"])
-    return found
 
 
 def database(kind, **settings):
@@ -290,18 +265,6 @@ def test_remote_pods_have_no_names_without_a_valid_opt_in_on_a_headless_service(
 def test_remote_names_are_written_under_the_users_service():
     east = database("global")
     assert {one["metadata"]["labels"][LABEL_PROXIED] for one in east.slices()} == {"cart"}
-
-
-def clashing(*, local):
-    """West and, if ``local``, east have db-0. North gets its own db-0 later."""
-    east = RoutingHarness()
-    east.service(HEADLESS, hostnames="true", affinity="none")
-    run_locally(east, *["db-0"] * local)
-    publish(east, "west", "db-0")
-    publish(east, "north", "db-2")
-    east.settle()
-    publish(east, "north", "db-2", "db-0")
-    return east
 
 
 @pytest.mark.parametrize(("local", "holder"), [(True, "east"), (False, "west")])

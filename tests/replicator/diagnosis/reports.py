@@ -4,7 +4,7 @@ from replicator.diagnosis.entries import entries_of
 from replicator.diagnosis.findings import with_findings
 from replicator.diagnosis.reports import diagnosis_of, examine
 from replicator.errors import UnreachableError
-from tests.support.fake_views import cluster, good_status, peer
+from tests.support.fake_views import cluster, good_status, path, peer
 
 NOW = 1000 * 10**9
 MISSING = UnreachableError("there is no link", cure="", code="no_link")
@@ -18,9 +18,8 @@ def sample(*names):
 def view(name, clusters="abc", *, peers=(), paths=(), stale="", routing=(), **changes):
     """Return an agent's view. ``peers`` and ``paths`` have the changes by cluster."""
     others = [other for other in clusters if other != name]
-    path = {"state": "reachable", "blocked": False, "serves": sample("shop/web")}
-    path["without_alternative"] = sample()
-    rows = [{"cluster": one, **path, **dict(paths).get(one, {})} for one in others]
+    served = {"serves": sample("shop/web")}
+    rows = [path(other, **served | dict(paths).get(other, {})) for other in others]
     status = good_status() | {
         "peers": [peer(one, **dict(peers).get(one, {})) for one in others],
         "clusters": [cluster(one, state="stale" if one in stale else "fresh") for one in others],

@@ -1,14 +1,10 @@
-"""The tables of codes and reasons are complete, and older agents' sentences are understood."""
+"""The tables of codes and reasons are complete."""
 
 from pathlib import Path
 
-import pytest
-
 from clusters import codes
-from clusters.problem import Problem
 from deploy.reference.error_codes import sections
 from replicator.diagnosis.codes import DECLARED, Trait, rule_of
-from replicator.diagnosis.compat import problem_of
 from replicator.routing.model import Reason
 from replicator.routing.reasons import WORDING
 
@@ -29,26 +25,3 @@ def test_the_reference_gives_each_code_its_declared_severity():
 
 def test_each_routing_reason_has_its_wording():
     assert set(WORDING) == set(Reason)
-
-
-@pytest.mark.parametrize(
-    ("code", "message", "fields"),
-    [
-        ("view_unconfirmed", "no update from west since startup; using", {"clusters": ("west",)}),
-        (
-            "companions_retained",
-            "the unused node ports of shop/cart stay open until a, b has acknowledged the change",
-            {"clusters": ("a", "b")},
-        ),
-        (
-            "node_without_route",
-            "nodes n1, n2 cannot reach clusters a over IPv6, b, c and 2 more, unlike 1 other node",
-            {"nodes": ("n1", "n2"), "clusters": ("a", "b", "c")},
-        ),
-        ("write_refused", "180 more of this kind (write_refused)", {"count": 180}),
-    ],
-)
-def test_only_an_older_agents_sentences_yield_fields(code, message, fields):
-    row = {"code": code, "message": message}
-    assert problem_of(row, {}) == Problem(code, message, **fields)
-    assert problem_of(row, {"warnings": []}) == Problem(code, message)

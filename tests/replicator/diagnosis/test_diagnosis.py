@@ -16,7 +16,8 @@ DARK = {"state": "unreachable", "since": "5", "detail": "connections time out"}
 
 
 def loss(percent=20):
-    return {"percent": percent, "since": "5", "set_aside": percent >= 30, "only": sample()}
+    samples = dict.fromkeys(("only", "overloaded", "kept", "crowded"), sample())
+    return {"percent": percent, "since": "5", "set_aside": percent >= 30, **samples}
 
 
 def problem(code, message="it fails"):
@@ -93,6 +94,7 @@ def test_an_agent_that_rejects_every_certificate_is_blamed_instead_of_its_peers(
 def test_an_expired_certificate_is_blamed_on_its_holder_with_only_two_clusters():
     theirs = refused("untrusted_peer", "rejected the certificate of b: certificate has expired")
     ours = refused("certificate_refused", "this agent's certificate has expired")
+    theirs["last_error"]["reason"] = ours["last_error"]["reason"] = "expired"
     for reports in (
         {"a": view("a", "ab", peers={"b": theirs}), "b": MISSING},
         {"b": view("b", "ab", peers={"a": ours}), "a": MISSING},
@@ -144,6 +146,7 @@ def test_a_zone_explains_only_the_nodes_and_endpoints_within_it():
 
 def test_a_node_without_a_route_explains_its_leaders_verdict():
     problems = [problem("node_without_route", "node n1 cannot reach cluster c, unlike 2 others")]
+    problems[0] |= {"nodes": ["n1"], "clusters": ["c"]}
     (entry,) = entries(a=view("a", paths={"c": DARK}, problems=problems), b=view("b"), c=view("c"))
     assert (entry.code, entry.scope, entry.clusters) == ("node_without_route", "node", ["a"])
     assert entry.services["at_risk"] == 1

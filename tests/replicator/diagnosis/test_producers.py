@@ -115,9 +115,9 @@ async def test_an_entry_counts_the_refused_writes_that_the_agent_summarizes(coun
     assert entry.details[-1].endswith(f"(and {count - 3} more)")
 
 
-async def test_a_missing_namespace_is_a_warning_that_stays_in_problems():
+async def test_a_missing_namespace_is_a_warning():
     lists = reworded((await writer_after(NamespaceUnavailableError("no shop"))).problems())
-    assert [row["services"] for row in lists["problems"]] == [["shop/cart"]]
+    assert [row["services"] for row in lists["warnings"]] == [["shop/cart"]]
     (entry,) = entries(a=view("a", **lists))
     assert (entry.code, entry.exit_status) == ("imports_waiting", 0)
 
@@ -149,7 +149,7 @@ def test_an_unknown_problem_of_a_newer_agent_keeps_its_severity(key, status):
     assert entry.exit_status == status
 
 
-def test_a_warning_that_release_1_5_does_not_know_is_a_finding_but_not_in_problems():
+def test_a_warning_is_a_finding_but_not_in_problems():
     status = with_findings(good_status() | reworded([Problem("clusters_unchecked", "odd")]))
     assert status["problems"] == []
     assert [row["exit_status"] for row in status["findings"]] == [0]

@@ -21,4 +21,3 @@ NARROW = Order(
     OUTAGE.target._replace(cluster="south", narrow=True), OUTAGE.frontends, frozenset({"10.4.0.1"})
 )
 ALL = Document(NOW, (OUTAGE, NARROW, PLANNED), nodes=12)
-WITHOUT_NARROW = Document(NOW, (OUTAGE, PLANNED))

@@ -39,7 +39,7 @@ async def test_only_local_clients_of_the_direct_addresses_and_port_are_closed(no
 
 
 @pytest.mark.parametrize("target", [OUTAGE, PLANNED])
-async def test_the_order_of_an_older_leader_closes_no_direct_connection(node, target):
+async def test_an_order_without_direct_addresses_closes_no_direct_connection(node, target):
     node.table.add(direct())
     node.order(target)
     assert await node.after(20) == {direct()}

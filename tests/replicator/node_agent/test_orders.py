@@ -1,4 +1,4 @@
-"""The format of closing orders. Release 1.3 wrote the recorded version 1."""
+"""The format of closing orders."""
 
 import gzip
 import json
@@ -10,7 +10,6 @@ import pytest
 
 from replicator.node_agent.orders import (
     KEY,
-    KEY_V1,
     MAX_STORED_BYTES,
     Document,
     Order,
@@ -25,7 +24,6 @@ from tests.replicator.node_agent.example_orders import (
     NOW,
     OUTAGE,
     PLANNED,
-    WITHOUT_NARROW,
 )
 
 RECORDED = Path(__file__).parents[2] / "data" / "orders"
@@ -37,40 +35,28 @@ WITH_DIRECT = Document(
 )
 
 
-def recorded(key):
-    return json.loads((RECORDED / key.removesuffix(".gz")).read_bytes())
+def recorded():
+    return json.loads((RECORDED / "orders-2-revision-2.json").read_bytes())
 
 
 def entry(fields):
     return gzip.compress(json.dumps(fields).encode())
 
 
-@pytest.mark.parametrize(
-    ("key", "file", "document"),
-    [(KEY, "orders-2-revision-2.json", WITH_DIRECT), (KEY_V1, KEY_V1, WITHOUT_NARROW)],
-)
-def test_each_version_is_written_and_read_as_recorded(key, file, document):
-    assert json.loads(gzip.decompress(encode(WITH_DIRECT)[key])) == recorded(file)
-    assert decode({key: entry(recorded(file))}) == document
-
-
-def test_the_first_revision_of_version_2_is_read_without_direct_addresses():
-    assert decode({KEY: entry(recorded(KEY))}) == ALL
-
-
-def test_version_2_is_read_if_both_entries_come_from_one_write():
-    assert decode(encode(ALL)) == ALL
+def test_orders_are_written_and_read_as_recorded():
+    assert json.loads(gzip.decompress(encode(WITH_DIRECT)[KEY])) == recorded()
+    assert decode({KEY: entry(recorded())}) == WITH_DIRECT
 
 
 def test_a_config_map_without_entries_has_no_orders():
-    assert decode({}) == decode({KEY: b"", KEY_V1: b""}) == Document()
+    assert decode({}) == decode({KEY: b""}) == Document()
 
 
 def test_unknown_fields_and_causes_leave_the_other_orders_readable():
-    fields = recorded(KEY) | {"added": 1}
+    fields = recorded() | {"added": 1}
     fields["orders"][0]["added"] = 1
     fields["orders"][1] = {"cause": "added"}
-    assert decode({KEY: entry(fields)}).orders == (OUTAGE, PLANNED)
+    assert decode({KEY: entry(fields)}).orders == (WITH_DIRECT.orders[0], PLANNED)
 
 
 @pytest.mark.parametrize(
@@ -78,25 +64,24 @@ def test_unknown_fields_and_causes_leave_the_other_orders_readable():
     [{"port": "80"}, {"port": True}, {"service": []}, {"addresses": "::1"}, {"frontends": [1]}],
 )
 def test_a_field_of_the_wrong_type_is_rejected(wrong):
-    fields = recorded(KEY)
+    fields = recorded()
     fields["orders"][0] |= wrong
     with pytest.raises(ValueError, match="malformed"):
         decode({KEY: entry(fields)})
 
 
-@pytest.mark.parametrize("key", [KEY, KEY_V1])
-def test_a_corrupt_or_newer_entry_is_rejected_with_its_cause(key):
+def test_a_corrupt_or_newer_entry_is_rejected_with_its_cause():
     entries = encode(ALL)
-    for data in (b"junk", entries[key][:-9]):
+    for data in (b"junk", entries[KEY][:-9]):
         with pytest.raises(ValueError, match="corrupt"):
-            decode(entries | {key: data})
+            decode(entries | {KEY: data})
     with pytest.raises(ValueError, match="version 3 needs a newer node agent"):
-        decode(entries | {key: entry({"version": 3})})
+        decode(entries | {KEY: entry({"version": 3})})
 
 
 def incompressible_orders():
     rng = Random(1)
-    for _ in range(250):
+    for _ in range(500):
         addresses = frozenset(str(IPv6Address(rng.getrandbits(128))) for _ in range(100))
         yield OUTAGE._replace(addresses=addresses)
 

@@ -104,7 +104,6 @@ def test_verdict_json_lists_the_origin_and_its_problems(document: Json) -> None:
     origin(document, "mesa")["count"] = 4
     good, bad, _ = (verdict.to_json() for verdict in verdicts_of(document))
     assert good == {
-        "shard": 0,
         "cluster": "fjord",
         "entries": 10,
         "good": True,

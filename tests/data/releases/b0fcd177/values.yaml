@@ -1,0 +1,10 @@
+# Helm values. See deploy/chart/values.yaml for all options.
+config:
+  clusterset: prod
+  cluster: east
+  peers:
+  - cluster: west
+    url: https://west.example:7443
+  target:
+    # On, except with Cilium; see docs/reference/consumers.md.
+    fallback: auto
