@@ -40,7 +40,7 @@ class FormerRun:
     unattributed: frozenset[ServiceKey] | None = None
     """The published services that any damaged file may have defined, or None if the record tells.
 
-    Releases before 1.15 recorded no files.
+    Releases up to 1.14 recorded no files.
     """
     inodes: Mapping[Path, int] = field(default_factory=dict)
     """The subdirectories that had manifests, which release 1.14 recorded instead of mounts."""

@@ -140,7 +140,7 @@ class NodeAgents:
         try:
             async for daemon_set in self._labelled("/apis/apps/v1", "daemonsets"):
                 pod_spec = daemon_set["spec"]["template"]["spec"]
-        except ClusterError as error:  # The chart of release 1.3 does not permit this list.
+        except ClusterError as error:  # RBAC from outside the chart may not permit this list.
             missing += f", and the agent cannot read the DaemonSet's placement: {error.message}"
         brief = not placement.depends_on_taints(pod_spec)
         addresses: dict[str, TcpAddress | str] = {

@@ -218,14 +218,14 @@ def _of_problems(status: Status) -> Iterator[Finding]:
 def _route_facts(group: AffectedServices, *, complete: bool) -> Facts:
     reasons = tuple((str(name), str(reason)) for name, reason in group["causes"].items())
     harm = Harm.SERVED
-    if group.get("still_listed"):
+    if group["still_listed"]:
         harm = Harm.FAILING
     elif group["outcome"] == "last_resort":
         used = [group["causes"].get(name, "") for name in group["active"]]
         harm = Harm.FAILING if UNREACHABLE_REASONS.intersection(used) else Harm.AT_RISK
     return Facts(
         since_ns=int(group["since"]),
-        detail="the Service still lists the local pods there" if group.get("still_listed") else "",
+        detail="the Service still lists the local pods there" if group["still_listed"] else "",
         harm=harm,
         services=Sample.of(group["services"])._replace(exact=complete),
         reasons=reasons,
@@ -237,7 +237,7 @@ def _route_cure(group: AffectedServices, lost: dict[str, str], *, kubernetes: bo
     """Return the next step for rerouted services. ``lost`` has each failed cluster's reason."""
     what = listed([wording_of(reason).lost.format(name) for name, reason in lost.items()])
     what = what or "the unreachable pods"
-    if group.get("still_listed"):
+    if group["still_listed"]:
         other = "mark its endpoints as not ready in the source; to automate that"
         if kubernetes:
             other = "wait until Kubernetes marks its pods unready; to avoid this wait"
@@ -272,7 +272,7 @@ def _of_routes(status: Status, *, fault: bool) -> Iterator[Finding]:
         about = next(iter(lost), None)
         cure = _route_cure(group, lost, kubernetes=not has_source_directory(status))
         message = f"{subject} (since {moment(int(group['since']))})"
-        if dated := group.get("dated_message"):
+        if dated := group["dated_message"]:
             message = f"{names}: {dated[:1].lower()}{dated[1:].removesuffix('.')}"
         facts = _route_facts(group, complete=not routing.get("affected_omitted"))
         yield Symptom("services_affected", message, cure, int(fault), about, subject, facts)

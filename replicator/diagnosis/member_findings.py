@@ -29,8 +29,8 @@ def of_members(routing: RoutingStatus, silent: Collection[str | None]) -> Iterat
             message += "so clients of the shared name still get addresses that may be dead"
             # A whole cluster returns with its members, which a drain would keep from rejoining.
             is_up = state == "reachable" and name not in silent
-            lost = Sample.of(row.get("lost")) if is_up else Sample()
-            pods = Sample.of(row.get("pods"))
+            lost = Sample.of(row["lost"]) if is_up else Sample()
+            pods = Sample.of(row["pods"])
             facts = Facts(name, harm=Harm.AT_RISK, services=services, parts=pods, lost=lost)
             cure = members_cure(name, pods, lost.names)
             yield Symptom("traffic_to_failing_members", message, cure, key=message, facts=facts)

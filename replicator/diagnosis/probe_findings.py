@@ -47,7 +47,7 @@ def _of_zone(cluster: str, row: UnreachableZone) -> Finding:
     message = f"{subject} since {moment(int(row['since']))}: "
     message += "its pods failed probes while another zone accepted them"
     cure = f"{rule_of('zone_unreachable').step}; {RETURNS}"
-    if refused := bool(row.get("refused")):
+    if refused := row["refused"]:
         cure = f"{refusal_cure('in that zone')}; {RETURNS}"
     if row.get("withheld"):
         message += f"; clients in {cluster} still use it, because the leader itself may be cut "
@@ -69,7 +69,7 @@ def _of_nodes(cluster: str, row: UnreachableNodes) -> Finding:
     if row["services"]["count"]:
         message += f" ({named(row['services'])})"
     cure = f"check the {noun}, and the routes and firewalls to {its} pods; {RETURNS}"
-    if refused := bool(row.get("refused")):
+    if refused := row["refused"]:
         cure = f"{refusal_cure(f'on the {noun}')}; {RETURNS}"
     if row.get("withheld"):
         message += f"; clients in {cluster} still use those pods, because the leader itself may "
@@ -81,7 +81,7 @@ def _of_nodes(cluster: str, row: UnreachableNodes) -> Finding:
         int(row["since"]),
         harm=Harm.AT_RISK if row.get("withheld") else Harm.NONE,
         services=Sample.of(row["services"]),
-        zones=Sample.of(row.get("zones")),
+        zones=Sample.of(row["zones"]),
         nodes=nodes,
         refused=refused,
     )
@@ -108,7 +108,7 @@ def of_services(cluster: str, row: FailingServices) -> Finding:
         message += f"; a failover to {cluster} may fail"
     elif code == "service_unverified":
         message += "; it has no automatic failover of its own"
-    elif not row.get("set_aside", row["state"] == "unreachable"):
+    elif not row["set_aside"]:
         message += "; clients are still sent there, so requests may be failing"
         harm = Harm.AT_RISK
     pods = "the pods at those addresses" if endpoints else f"its pods in {cluster}"
@@ -124,10 +124,10 @@ def of_services(cluster: str, row: FailingServices) -> Finding:
         int(row["since"] or 0),
         harm=harm,
         services=Sample.of(row["services"]),
-        zones=Sample.of(row.get("zones")),
-        nodes=Sample.of(row.get("nodes")),
+        zones=Sample.of(row["zones"]),
+        nodes=Sample.of(row["nodes"]),
         parts=Sample.of(row["endpoints"]) if endpoints else ports,
-        refused=bool(row.get("refused")),
+        refused=row["refused"],
     )
     return Symptom(code, message, cure, status, key=f"{subject} {status}", facts=facts)
 

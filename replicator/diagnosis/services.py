@@ -29,7 +29,7 @@ def of_traces(status: Status) -> Iterator[Finding]:
         return
     routes = routing_of(status).get("affected") or []
     empty = [route for route in routes if route["outcome"] == "no_endpoints"]
-    dated = (route for route in empty if route.get("since_is_start", True))
+    dated = (route for route in empty if route["since_is_start"])
     times = {name: int(route["since"]) for route in dated for name in route["services"]["names"]}
     for row in traces["unserved"]:
         services = _services(row)._replace(exact=not traces["untraced"])

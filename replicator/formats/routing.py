@@ -29,9 +29,9 @@ class RouteSummary(TypedDict):
     fault: bool
     since: str
     message: str
-    since_is_start: NotRequired[bool]
-    dated_message: NotRequired[str]
-    still_listed: NotRequired[bool]
+    since_is_start: bool
+    dated_message: str
+    still_listed: bool
 
 
 class AffectedServices(RouteSummary):
@@ -49,7 +49,7 @@ class UnreachableZone(TypedDict):
 
     zone: str
     since: str
-    refused: NotRequired[bool]
+    refused: bool
 
 
 class LocalZone(UnreachableZone):
@@ -71,8 +71,8 @@ class UnreachableNodes(TypedDict):
     names: list[str]
     since: str
     services: ServiceSample
-    zones: NotRequired[ServiceSample]
-    refused: NotRequired[bool]
+    zones: ServiceSample
+    refused: bool
 
 
 class LocalNodes(UnreachableNodes):
@@ -97,13 +97,13 @@ class FailingServices(TypedDict):
 
     state: str
     in_use: bool
-    set_aside: NotRequired[bool]
+    set_aside: bool
     since: str | None
     ports: list[str]
-    endpoints: NotRequired[ServiceSample]
-    zones: NotRequired[ServiceSample]
-    nodes: NotRequired[ServiceSample]
-    refused: NotRequired[bool]
+    endpoints: ServiceSample
+    zones: ServiceSample
+    nodes: ServiceSample
+    refused: bool
     services: ServiceSample
 
 
@@ -216,8 +216,8 @@ class Members(TypedDict):
     cluster: str
     services: ServiceSample
     failing: ServiceSample
-    lost: NotRequired[ServiceSample]
-    pods: NotRequired[ServiceSample]
+    lost: ServiceSample
+    pods: ServiceSample
     only: bool
 
 
@@ -265,15 +265,15 @@ class RoutingStatus(TypedDict):
     affected: list[AffectedServices]
     affected_omitted: int
     paths: list[PathRow]
-    local_zones: NotRequired[list[LocalZone]]
-    local_nodes: NotRequired[list[LocalNodes]]
-    local_endpoints: NotRequired[list[LocalEndpoints]]
-    members: NotRequired[list[Members]]
+    local_zones: list[LocalZone]
+    local_nodes: list[LocalNodes]
+    local_endpoints: list[LocalEndpoints]
+    members: list[Members]
     drained_members: NotRequired[list[DrainedMembers]]
     warnings: list[ServiceWarning]
     restrictions: list[Restriction]
     restrictions_omitted: int
     fallback_candidate: str | None
     probe_visit_seconds: NotRequired[float]
-    cilium: NotRequired[bool]
-    fallback_on_calico: NotRequired[str | None]
+    cilium: bool
+    fallback_on_calico: str | None

@@ -62,7 +62,7 @@ class LinkRow(TypedDict):
     rtt_ms: float | None
     clock_offset_ms: float | None
     last_beat_age_seconds: float | None
-    withholds_heartbeats: NotRequired[bool]
+    withholds_heartbeats: bool
     digest_equal: bool | None
     in_transit: Transit | None
     software: str | None
@@ -78,7 +78,7 @@ class PeerRow(LinkRow):
     state: str
     last_error: ErrorText | None
     unreachable_seconds: float | None
-    handshake: NotRequired[HandshakeRow | None]
+    handshake: HandshakeRow | None
 
 
 class AgentRow(TypedDict):

@@ -137,7 +137,7 @@ async def test_the_status_page_names_an_unreachable_zone_as_plain_text_in_map_an
     tmp_path: Path,
 ) -> None:
     views = FakeViews()
-    zones = [{"zone": "<b id=no>a</b>", "since": "1"}]
+    zones = [{"zone": "<b id=no>a</b>", "since": "1", "refused": False}]
     views.status_document["routing"] = {"paths": [path("fjord", unreachable_zones=zones)]}
     with ServedViews(views) as served:
         async with browsing(tmp_path) as tab:

@@ -36,4 +36,5 @@ def entries(**reports):
 
 
 def nodes(*names, zone="z1"):
-    return sample(*names) | {"since": "5", "services": sample("shop/web"), "zones": sample(zone)}
+    affected = {"services": sample("shop/web"), "zones": sample(zone)}
+    return sample(*names) | {"since": "5", "refused": False, **affected}

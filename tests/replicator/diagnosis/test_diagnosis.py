@@ -30,6 +30,8 @@ def refused(code, message):
 
 def failing(state, *services, **places):
     row = {"state": state, "in_use": True, "since": "5", "ports": [], "services": sample(*services)}
+    row |= {"set_aside": state == "unreachable", "refused": False}
+    row |= dict.fromkeys(("endpoints", "zones", "nodes"), sample())
     return {"failing_services": [row | places]}
 
 
@@ -132,7 +134,7 @@ def test_a_query_that_fails_before_any_link_is_reported_lost_names_the_path():
 
 
 def test_a_zone_explains_only_the_nodes_and_endpoints_within_it():
-    zone = {"unreachable_zones": [{"zone": "z1", "since": "5"}]}
+    zone = {"unreachable_zones": [{"zone": "z1", "since": "5", "refused": False}]}
     pod = {"endpoints": sample("10.3.0.1"), "nodes": sample("n9")}
     for where, scopes in (("z1", ["zone"]), ("z2", ["node", "service", "zone"])):
         parts = failing("endpoint_unreachable", "shop/web", zones=sample(where), **pod)
@@ -206,6 +208,7 @@ def test_timeouts_in_other_remote_clusters_advise_neither_pods_nor_a_drain():
 def left_b(*outputs):
     """Return a group of routes that have failed over from cluster b."""
     route = {"outcome": "failover", "active": ["a"], "causes": {"b": "unreachable"}, "fault": True}
+    route |= {"since_is_start": True, "dated_message": "", "still_listed": False}
     return route | {"since": "5", "message": "", "outputs": [*outputs], "services": sample("a/b")}
 
 
