@@ -9,6 +9,7 @@ import pytest
 from bench import __main__ as command
 from bench import pages, report
 from bench.delay import Way, figures, ratios
+from bench.interfaces import report as interfaces
 from bench.results import RECORDED, Results
 from bench.sightings import Sightings, spread
 from bench.targets import FIGURES
@@ -46,7 +47,7 @@ def test_results_that_no_page_shows_are_an_error(tmp_path, monkeypatch):
 
 
 def test_every_part_has_figures():
-    assert set(command._ROWS) == {figure.part for figure in FIGURES}
+    assert set(command._ROWS) == {interfaces.TABLE, *(figure.part for figure in FIGURES)}
 
 
 def test_rerunning_one_part_for_the_manual_updates_only_its_own_table(

@@ -381,16 +381,15 @@ async def test_a_large_batch_is_stored_within_the_999_variables_of_sqlite_3_31(
 LARGE_CHANGE = """
 import asyncio, sys
 from pathlib import Path
-from replicator.agent.storage.journal import Journal
-from tests.replicator.agent.test_journal_faults import batch, read_all, remote
+from replicator.agent.storage.journal import Journal, StoredBatch
 
 async def main(folder):
     journal = await Journal.open(folder)
     for size in (300, 200):
-        await journal.persist_own(batch(1, 20_000, size))
-        await journal.persist_remote([remote(1, 20_000)])
+        entries = tuple((b"element %d" % n, n, 0, b"v" * size) for n in range(1, 20_001))
+        await journal.persist_own(StoredBatch(1, 20_001, 20_001, b"head", entries, 0))
+    await journal.load()
     await journal.close()
-    await read_all(folder)
 
 asyncio.run(main(Path(sys.argv[1])))
 """
