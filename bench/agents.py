@@ -15,7 +15,7 @@ import aiohttp
 
 from bench.members import cpu_seconds
 from bench.network import Namespaces
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.api.address import UnixAddress
 from replicator.api.client import AgentClient
 from replicator.lab.harness.processes import AGENT, Churn, World

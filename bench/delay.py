@@ -19,7 +19,7 @@ from typing import Any, Protocol
 from bench import agents, etcd, serf
 from bench.network import MISSING, Namespaces
 from bench.sightings import spread
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.harness.relay import REGIONS, one_way_ms
 from testbed.kube.build import BuildError
 

@@ -19,7 +19,7 @@ import aiohttp
 
 from bench.members import cpu_seconds
 from bench.network import Namespaces
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.lab.chaos.etcd_members import PEER_PORT, Members, text
 from replicator.lab.harness.processes import Churn, World
 from replicator.lab.harness.relay import REGIONS, one_way_ms

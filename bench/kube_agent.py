@@ -19,10 +19,10 @@ from time import thread_time
 from typing import Any
 
 import replicator
-from clusters.clock import Deadline
 from clusters.kubernetes import kubeconfig
 from clusters.kubernetes.list_watch import ListWatch
 from clusters.kubernetes.reflector import Reflector
+from clusters.runtime.clock import Deadline
 from replicator.agent import surroundings
 from replicator.cli.main import main
 from replicator.probing.result import Result

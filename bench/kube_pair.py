@@ -21,10 +21,9 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from bench import kube_agent
 from bench.kube_agent import LONGEST_STEP, PACKAGE
 from bench.members import cpu_seconds, scraped, status_of
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.harness.relay import RelayMesh
 from testbed.agent_programs import ENVIRONMENT, ROOT, agent_of, change_config, init
 from testbed.agents import ACCOUNT, ACCOUNT_USER
@@ -153,7 +152,13 @@ class Pair:
         server = use_service_account(config, account)
         return Program(
             f"agent of {name}",
-            [sys.executable, kube_agent.__file__, str(account), "agent", f"--config={config}"],
+            [
+                sys.executable,
+                str(checkout / "bench/kube_agent.py"),
+                str(account),
+                "agent",
+                f"--config={config}",
+            ],
             log=self.agents[name].log,
             ready=lambda: self._probes[name].answers_ok("/readyz"),
             environment=ENVIRONMENT | server | {"PYTHONPATH": str(checkout), "PYTHONSAFEPATH": "1"},

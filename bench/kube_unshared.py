@@ -111,7 +111,14 @@ async def _start(pair: Pair, stack: AsyncExitStack, checkout: Path) -> tuple[Pro
     probe = await stack.enter_async_context(Api(f"http://{health}"))
     agent = Program(
         f"agent of {TARGET}",
-        [sys.executable, "-P", kube_agent.__file__, str(folder), "agent", f"--config={config}"],
+        [
+            sys.executable,
+            "-P",
+            str(checkout / "bench/kube_agent.py"),
+            str(folder),
+            "agent",
+            f"--config={config}",
+        ],
         log=folder / "agent.log",
         ready=lambda: probe.answers_ok("/readyz"),
         environment=ENVIRONMENT | server | {"PYTHONPATH": str(checkout)},

@@ -20,7 +20,7 @@ from time import monotonic, process_time, thread_time
 from types import FrameType
 from typing import Any
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.agent import run
 from replicator.agent.build import Parts
 from replicator.agent.surroundings import Surroundings

@@ -15,7 +15,7 @@ from typing import Any
 
 from bench import etcd
 from bench.worlds import Bench, counter, row_of, started
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.chaos.etcd_members import text
 from replicator.lab.harness import summary
 from replicator.lab.harness.processes import Churn

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.members import cpu_seconds
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.harness.processes import AGENT, Churn, World
 from replicator.lab.harness.relay import one_way_ms
 

@@ -21,10 +21,10 @@ from typing import Any, cast
 import orjson
 
 from bench.render import print_table
-from clusters.clock import SystemClock
-from clusters.defects import Uncontained
 from clusters.model import Manifest, ServiceKey
 from clusters.reading.catalog import ServiceCatalog
+from clusters.runtime.clock import SystemClock
+from clusters.runtime.defects import Uncontained
 from clusters.settings import ExportMode, NamespaceFilter
 from crdt import OriginSet, StampClock
 from replicator.agent.heap import COLLECT_AFTER

@@ -16,7 +16,7 @@ from typing import Any
 import grpc
 
 from bench.agents import Agents, running
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.api.eds import EDS
 from replicator.lab.harness.relay import REGIONS
 from testbed.ads import AdsClient

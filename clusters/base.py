@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from clusters.counters import Series
 from clusters.model import LocalService, Manifest, ServiceKey, SliceChange
 from clusters.names import Reference
+from clusters.runtime.counters import Series
 
 KeySink = Callable[[ServiceKey], None]
 """A callback for changed service keys, such as ``WorkQueue.add``. It must not block or raise."""

@@ -6,7 +6,7 @@ Each has a stable snake_case ``code`` for JSON and metrics, and a one-sentence s
 
 from __future__ import annotations
 
-from clusters.problem import Code, Problem
+from clusters.runtime.problem import Code, Problem
 
 
 class CodedError(Exception):

@@ -11,10 +11,10 @@ from enum import StrEnum
 from itertools import islice
 from typing import Any, NamedTuple
 
-from clusters.durations import parse_duration
 from clusters.immutable import immutable
 from clusters.model import Remark
 from clusters.names import is_dns_label
+from clusters.runtime.durations import parse_duration
 
 PREFIX = "replicator.dev/"
 AFFINITY = f"{PREFIX}affinity"

@@ -15,8 +15,6 @@ from dataclasses import replace
 from hashlib import blake2b
 
 from clusters.base import ClusterHealth, KeySink, NamespaceSink, ResourceHealth, discard
-from clusters.clock import Clock
-from clusters.counters import Count, Series
 from clusters.errors import ManifestError, WriteError
 from clusters.model import (
     ChangeOp,
@@ -30,6 +28,8 @@ from clusters.model import (
 )
 from clusters.names import Reference, is_ours, reference
 from clusters.reading.catalog import ServiceCatalog, Touched
+from clusters.runtime.clock import Clock
+from clusters.runtime.counters import Count, Series
 from clusters.settings import ExportMode, NamespaceFilter
 
 _NAMES = (

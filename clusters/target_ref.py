@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from sys import intern
 
-from clusters.json_values import is_encodable
 from clusters.model import NO_TARGET_REF, Manifest, TargetRef
+from clusters.runtime.json_values import is_encodable
 
 _KEYS = ("kind", "namespace", "name", "uid", "apiVersion", "fieldPath")
 

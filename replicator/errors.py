@@ -12,7 +12,7 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Self
 
 from clusters.errors import CodedError
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

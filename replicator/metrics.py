@@ -1,8 +1,8 @@
 """The agent's Prometheus metrics.
 
 Each metric is declared once, in :class:`Metrics` or, for the counters of sources and targets, in
-:class:`clusters.counters.Count`. Series with known label values start at 0, so that alerts on an
-increase see the first one. Every agent has its own registry.
+:class:`clusters.runtime.counters.Count`. Series with known label values start at 0, so that alerts
+on an increase see the first one. Every agent has its own registry.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from prometheus_client import (
     generate_latest,
 )
 
-from clusters.counters import Count, Series
+from clusters.runtime.counters import Count, Series
 from replicator import __version__
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"

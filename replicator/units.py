@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated, Any
 
-from clusters.durations import format_duration as format_duration  # noqa: PLC0414 - re-exported
-from clusters.durations import parse_duration as parse_duration  # noqa: PLC0414 - re-exported
+from clusters.runtime.durations import format_duration as format_duration  # noqa: PLC0414 - re-exported
+from clusters.runtime.durations import parse_duration as parse_duration  # noqa: PLC0414 - re-exported
 
 if TYPE_CHECKING:
     from pydantic import GetCoreSchemaHandler

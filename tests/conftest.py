@@ -116,7 +116,7 @@ def _no_contained_errors(request):
     if request.node.get_closest_marker("defects"):
         yield
         return
-    from clusters.defects import Guard  # noqa: PLC0415 - after ``immutable.FROZEN`` is set
+    from clusters.runtime.defects import Guard  # noqa: PLC0415 - after ``immutable.FROZEN`` is set
 
     folder = request.getfixturevalue("tmp_path") if "tmp_path" in request.fixturenames else None
     errors, leave = [], Guard.__exit__

@@ -25,7 +25,7 @@ import yaml
 from bench.clustersets import CHANGES_PER_SECOND, FAILOVER, LIMIT_SECONDS, PODS, SERVICES
 from bench.fleet.sockets import listening, nft
 from bench.worlds import no_delay
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.harness.processes import Churn, World
 
 _HOME, _DARK = "c0", "c1"

@@ -6,7 +6,6 @@ import json
 import os
 import subprocess
 import sys
-import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -17,13 +16,10 @@ from testbed.agent_programs import ROOT
 
 
 def _run(module: str, clusters: int, checkout: Path) -> dict[str, Any]:
-    """Run a module of this checkout's benchmark with the product of ``checkout``."""
+    """Run a module of the benchmark in ``checkout``, which knows that release's internals."""
     command = [*ISOLATED, sys.executable, "-P", "-m", f"{__package__}.{module}", str(clusters)]
-    with tempfile.TemporaryDirectory() as product:
-        for package in ("clusters", "crdt", "replicator"):
-            Path(product, package).symlink_to(checkout / package)
-        environ = os.environ | {"PYTHONPATH": f"{product}{os.pathsep}{ROOT}"}
-        return json.loads(subprocess.check_output(command, env=environ))  # noqa: S603 - a fixed script
+    environ = os.environ | {"PYTHONPATH": str(checkout)}
+    return json.loads(subprocess.check_output(command, env=environ))  # noqa: S603 - a fixed script
 
 
 def measure(sizes: Sequence[int]) -> dict[str, Any]:

@@ -25,7 +25,7 @@ from statistics import fmean
 from typing import Any
 
 from bench.worlds import no_delay
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.harness.processes import Churn, World
 
 from .layout import FLEETS, Fleet

@@ -14,8 +14,6 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from clusters.base import ClusterHealth, KeySink, NamespaceSink, ResourceHealth, discard
-from clusters.clock import Clock
-from clusters.counters import Count, Series
 from clusters.errors import WriteError
 from clusters.folder.identity import UID_FILE, read_or_make_uid, read_uid
 from clusters.folder.own_files import OwnFiles
@@ -26,8 +24,10 @@ from clusters.folder.walk import walk_below
 from clusters.model import LocalService, Manifest, ServiceKey, SliceChange
 from clusters.names import Reference
 from clusters.reading.catalog import ServiceCatalog, Touched
+from clusters.runtime.clock import Clock
+from clusters.runtime.counters import Count, Series
+from clusters.runtime.threads import Threads
 from clusters.settings import ExportMode, NamespaceFilter
-from clusters.threads import Threads
 
 _WRITERS = min(32, (os.cpu_count() or 1) + 4)
 """Writes mostly wait for fsync, but serializing their YAML needs the CPU."""

@@ -27,8 +27,6 @@ from clusters.base import (
     ResourceHealth,
     discard,
 )
-from clusters.clock import Clock, give_way, race
-from clusters.counters import Count, Series
 from clusters.errors import ClusterError, ClusterUnavailableError, ManifestError
 from clusters.kubernetes.api_errors import refusal
 from clusters.kubernetes.back_off import BackOff
@@ -58,6 +56,8 @@ from clusters.kubernetes.writer import OwnWrites, SliceWriter
 from clusters.model import LocalService, Manifest, ServiceKey, SliceChange
 from clusters.names import Reference
 from clusters.reading.catalog import ServiceCatalog, Touched
+from clusters.runtime.clock import Clock, give_way, race
+from clusters.runtime.counters import Count, Series
 from clusters.settings import SYSTEM_NAMESPACE, ExportMode, NamespaceFilter
 
 _MAX_RESPONSE_BYTES = 16 * 1024 * 1024

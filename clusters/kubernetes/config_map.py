@@ -12,7 +12,7 @@ from clusters.kubernetes.api_errors import ApiStatus
 from clusters.kubernetes.client import ApiRefusedError, ApiSession, InvalidResponseError
 from clusters.kubernetes.objects import KubernetesSettings, version_of
 from clusters.model import Manifest
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 
 _MAX_RESPONSE_BYTES = 8 << 20
 _CHECK_SERVER = "check the API server and any proxy in front of it"

@@ -21,7 +21,6 @@ from pathlib import Path
 
 import structlog
 
-from clusters.clock import Clock, Deadline
 from clusters.errors import ClusterError
 from clusters.kubernetes.connection_settings import (
     ConnectionSettings,
@@ -43,7 +42,8 @@ from clusters.kubernetes.kubeconfig import (
     read_kubeconfig,
     read_service_account,
 )
-from clusters.threads import HANG_SECONDS, hang_of, ignore_error, result_of
+from clusters.runtime.clock import Clock, Deadline
+from clusters.runtime.threads import HANG_SECONDS, hang_of, ignore_error, result_of
 
 REFRESH_SECONDS = 60.0
 _FRESH_SECONDS = 0.25

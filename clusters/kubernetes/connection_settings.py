@@ -14,7 +14,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from clusters.secret_file import secret_file
+from clusters.runtime.secret_file import secret_file
 
 _JWT = re.compile(r"eyJ[\w-]{4,}\.[\w-]*(?:\.[\w-]*)?")
 _HIDDEN = "[hidden]"

@@ -17,7 +17,6 @@ from urllib.parse import quote
 
 import orjson
 
-from clusters.clock import Clock
 from clusters.errors import ClusterError, ClusterUnavailableError, LeaseConflictError
 from clusters.kubernetes.api_errors import lease_error_of
 from clusters.kubernetes.client import ApiRefusedError, ApiSession, InvalidResponseError
@@ -25,6 +24,7 @@ from clusters.kubernetes.objects import trimmed, version_of
 from clusters.lease.store import NO_CONTACT, Contact, LeaseClaim, LeaseRecord, checked_contact
 from clusters.model import Manifest
 from clusters.names import texts
+from clusters.runtime.clock import Clock
 
 _MAX_RESPONSE_BYTES = 1024 * 1024
 _API = "/apis/coordination.k8s.io/v1"

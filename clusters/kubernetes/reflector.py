@@ -15,8 +15,6 @@ from typing import Protocol, assert_never
 
 import structlog
 
-from clusters.clock import Clock, Deadline
-from clusters.counters import Count, Series
 from clusters.errors import ClusterError
 from clusters.kubernetes.api_errors import Trouble
 from clusters.kubernetes.client import (
@@ -32,6 +30,8 @@ from clusters.kubernetes.list_steps import Listing, ListPage, OpenWatch, Relist,
 from clusters.kubernetes.list_watch import ListWatch
 from clusters.kubernetes.objects import Resource, WatchSettings
 from clusters.kubernetes.watch_decoder import ObjectEvent, WatchDecoder, WatchEvent
+from clusters.runtime.clock import Clock, Deadline
+from clusters.runtime.counters import Count, Series
 
 _CUSTOM_TURN_SECONDS = 1.0
 _log = structlog.get_logger()

@@ -24,8 +24,8 @@ from weakref import WeakSet
 import aiohttp
 from aiohttp.connector import Connection
 
-from clusters.clock import Clock, give_way
-from clusters.lookups import FallbackResolver
+from clusters.runtime.clock import Clock, give_way
+from clusters.runtime.lookups import FallbackResolver
 
 DEAD_SECONDS = 7
 _IDLE_SECONDS = 2

@@ -17,7 +17,6 @@ from collections.abc import Iterable, Sequence
 
 from clusters import names
 from clusters.errors import lacks_family
-from clusters.json_values import mapping
 from clusters.model import ChangeOp, Endpoint, Manifest, Port, ServiceKey, SliceChange
 from clusters.multicluster.merge import Merged
 from clusters.multicluster.offer import CLIENT_IP
@@ -30,6 +29,7 @@ from clusters.multicluster.service_import import (
 )
 from clusters.multicluster.target_ports import with_target_ports
 from clusters.names import LABEL_SERVICE, label_value, owned_by, owners, texts
+from clusters.runtime.json_values import mapping
 
 _ALLOCATED = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
 """Fields that the API server sets at creation."""

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from clusters.json_values import mapping
 from clusters.model import Manifest, Port
 from clusters.multicluster.merge import Merged, same_port
 from clusters.multicluster.offer import HEADLESS
 from clusters.names import exporters_since, source_cluster_of
 from clusters.reading.objects import read_ports
+from clusters.runtime.json_values import mapping
 
 
 def as_written(merged: Merged, observed: Manifest, slices: Sequence[Manifest]) -> Merged:

@@ -12,9 +12,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from clusters.json_values import is_encodable, mapping
 from clusters.model import ExportedService, Port
 from clusters.reading.objects import parse_time, read_ports
+from clusters.runtime.json_values import is_encodable, mapping
 from clusters.slices.manifest import is_label_value, is_qualified_name, refusal
 
 CLIENT_IP = "ClientIP"

@@ -11,9 +11,9 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
-from clusters.json_values import mapping
 from clusters.model import Endpoint, Manifest
 from clusters.reading.combining import port_sets
+from clusters.runtime.json_values import mapping
 
 _CONTAINER_PORT_NAME = re.compile(r"(?=.{1,15}$)(?=.*[a-z])[a-z0-9]+(-[a-z0-9]+)*")
 """The API server's rule for a named ``targetPort``; a Service port's own name may be longer."""

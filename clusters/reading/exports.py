@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from clusters.companion_marks import companion_of
-from clusters.json_values import is_encodable, mapping
 from clusters.model import ExportedService, GlobalService, Manifest, Port, ServiceKey, Skipped
 from clusters.names import Reference, texts
 from clusters.policy import allows_probes, failover_of, policy_names
@@ -31,6 +30,7 @@ from clusters.reading.single_writer import (
     annotated_claim,
     selects_primary,
 )
+from clusters.runtime.json_values import is_encodable, mapping
 from clusters.settings import ExportMode
 from clusters.skipped_ports import skipped_names
 

@@ -1,9 +1,9 @@
-"""Generates the tables of error codes from their declaration in :mod:`clusters.codes`."""
+"""Generates the tables of error codes from their declaration in :mod:`clusters.runtime.codes`."""
 
 import ast
 import inspect
 
-from clusters import codes
+from clusters.runtime import codes
 from deploy.reference.markdown import code, table
 
 _HEADING = "# ## "
@@ -21,7 +21,9 @@ def sections(source: str) -> dict[str, list[Row]]:
         elif line.startswith('"'):
             names, _, meaning = line.partition("#")
             if not meaning.strip():
-                raise ValueError(f"clusters/codes.py: {line} has no meaning; add it as a comment")
+                raise ValueError(
+                    f"clusters/runtime/codes.py: {line} has no meaning; add it as a comment"
+                )
             rows.append((ast.literal_eval(f"[{names}]"), meaning.strip()))
     return found
 

@@ -12,10 +12,10 @@ from collections.abc import Callable, Collection, Mapping
 
 import structlog
 
-from clusters.clock import Clock, give_way
-from clusters.defects import fatal
 from clusters.folder.cluster import DirectoryCluster
 from clusters.model import ServiceKey
+from clusters.runtime.clock import Clock, give_way
+from clusters.runtime.defects import fatal
 from crdt import Change
 from replicator.agent.leader.election import Leadership
 from replicator.agent.links import Links

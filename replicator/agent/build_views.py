@@ -6,8 +6,8 @@ from collections.abc import Collection
 from functools import partial
 from typing import TYPE_CHECKING
 
-from clusters.clock import Clock
 from clusters.model import ServiceKey
+from clusters.runtime.clock import Clock
 from replicator.agent.agent import Agent
 from replicator.agent.failover import Failover
 from replicator.agent.local_cluster import LocalCluster

@@ -14,9 +14,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 
-from clusters.clock import Clock
 from clusters.errors import ClusterError
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock
+from clusters.runtime.problem import Problem
 from replicator.controllers.inventory import Inventory
 
 _API_VERSION = "cilium.io/v2"

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 from clusters.base import Cluster
-from clusters.clock import Clock
 from clusters.folder.cluster import DirectoryCluster
 from clusters.kubernetes import KubernetesSettings
 from clusters.lease.store import LeaseStore
+from clusters.runtime.clock import Clock
 from clusters.simulated import SimulatedCluster
 from replicator.agent.leader.labels import LEADER, LabelPod
 from replicator.checkpoint.file_store import FileStore

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, cast
 import structlog
 
 from clusters.base import Cluster
-from clusters.clock import Clock
 from clusters.errors import ClusterError
 from clusters.model import Remark
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock
+from clusters.runtime.problem import Problem
 from replicator.config import Config
-from replicator.controllers.events import event_manifest
+from replicator.controllers.notices.events import event_manifest
 
 if TYPE_CHECKING:
     from clusters.kubernetes.cluster import KubernetesCluster

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 import structlog
 
 from clusters.base import Apply
-from clusters.clock import Clock
 from clusters.model import Priority, SliceChange
+from clusters.runtime.clock import Clock
 
 _LARGE_WRITES = 32
 _QUIET_SECONDS = 5.0

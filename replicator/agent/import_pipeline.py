@@ -8,10 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from clusters.base import Apply, Cluster, ClusterHealth
-from clusters.clock import Clock, give_way
 from clusters.companion_marks import Companion
-from clusters.concurrency import Concurrency
-from clusters.defects import Defects
 from clusters.model import (
     Endpoints,
     ExportValidity,
@@ -20,8 +17,11 @@ from clusters.model import (
     ServiceKey,
     SliceChange,
 )
+from clusters.runtime.clock import Clock, give_way
+from clusters.runtime.concurrency import Concurrency
+from clusters.runtime.defects import Defects
+from clusters.runtime.work_queue import WorkQueue
 from clusters.settings import ExportMode, NamespaceFilter
-from clusters.work_queue import WorkQueue
 from crdt import Change
 from replicator.agent.cilium import CiliumCheck
 from replicator.agent.failover_log import FailoverLog

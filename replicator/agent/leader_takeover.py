@@ -16,11 +16,11 @@ from functools import partial
 
 import structlog
 
-from clusters.clock import Clock, race
 from clusters.errors import ClusterUnavailableError
 from clusters.lease.election import Elector
 from clusters.lease.store import LeaseStore
-from clusters.problem import Code
+from clusters.runtime.clock import Clock, race
+from clusters.runtime.problem import Code
 from replicator.agent.build import Parts, build, new_instance, unless
 from replicator.agent.expiry_notices import ExpiryNotices
 from replicator.agent.failover import ProbeSettings

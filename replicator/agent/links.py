@@ -15,10 +15,10 @@ from urllib.parse import urlsplit
 
 import structlog
 
-from clusters.clock import Clock, give_way, race
-from clusters.lookups import lookup_seconds
-from clusters.pacer import Pacer
-from clusters.threads import HANG_SECONDS
+from clusters.runtime.clock import Clock, give_way, race
+from clusters.runtime.lookups import lookup_seconds
+from clusters.runtime.pacer import Pacer
+from clusters.runtime.threads import HANG_SECONDS
 from replicator.agent.redial import REDIAL_SECONDS, Redial
 from replicator.agent.storage.recorder import Recorder
 from replicator.config import Peer

@@ -7,9 +7,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from clusters.base import Cluster, discard
-from clusters.clock import Clock
 from clusters.model import ServiceKey
-from clusters.work_queue import WorkQueue
+from clusters.runtime.clock import Clock
+from clusters.runtime.work_queue import WorkQueue
 from crdt import Change
 from replicator import __version__
 from replicator.agent.import_pipeline import ImportPipeline

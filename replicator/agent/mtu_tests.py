@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from random import Random
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.agent.links import Links
 from replicator.config import Peer
 from replicator.controllers.probe_source import ReportingSource

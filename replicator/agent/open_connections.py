@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from clusters.clock import Clock
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock
+from clusters.runtime.problem import Problem
 from replicator.agent.import_pipeline import ImportPipeline
 from replicator.checkpoint.keeper import Store
 from replicator.connections.census import Census, Nodes

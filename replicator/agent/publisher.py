@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping
 
 import structlog
 
-from clusters.clock import Clock
-from clusters.threads import HANG_SECONDS
+from clusters.runtime.clock import Clock
+from clusters.runtime.threads import HANG_SECONDS
 from crdt import Change, Head
 from replicator.agent.storage.database import hanging
 from replicator.agent.storage.journal import Journal, StoredBatch

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 
-from clusters.problem import Problem
-from clusters.reread import Reread
-from clusters.threads import hang_of
+from clusters.runtime.problem import Problem
+from clusters.runtime.reread import Reread
+from clusters.runtime.threads import hang_of
 from replicator.config import follow_config
 from replicator.transport.credentials import read
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from clusters.lookups import listening_addresses
+from clusters.runtime.lookups import listening_addresses
 from replicator.agent.leader.election import Leadership
 from replicator.agent.views.status import Views
 from replicator.api.address import TcpAddress

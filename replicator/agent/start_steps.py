@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
-from clusters.clock import Clock, Timer
-from clusters.threads import GIVE_UP_SECONDS, hang_of
+from clusters.runtime.clock import Clock, Timer
+from clusters.runtime.threads import GIVE_UP_SECONDS, hang_of
 from replicator.errors import ConfigError
 
 LISTENERS = "a Unix socket's directory or a file of xds.tls"

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from clusters.base import Cluster
-from clusters.clock import Clock
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock
+from clusters.runtime.problem import Problem
 from replicator.controllers.exporter import Exporter
 from replicator.replication.replica import Replica
 from replicator.replication.startup import answered_by

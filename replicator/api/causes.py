@@ -7,7 +7,7 @@ import time
 
 import orjson
 
-from clusters.clock import give_way
+from clusters.runtime.clock import give_way
 from replicator.api.views import AgentViews
 from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.coverage import Coverage, coverage_of

@@ -17,7 +17,7 @@ from math import isfinite
 from typing import Any, cast
 from urllib.parse import urlencode
 
-from clusters.problem import ForeignCode
+from clusters.runtime.problem import ForeignCode
 from replicator.api.address import DEFAULT_AGENT, Address, UnixAddress
 from replicator.api.views import Selection
 from replicator.errors import (

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import NamedTuple, cast
 
 from clusters.addresses import ANYWHERE, AllowLists
-from clusters.clock import Clock
 from clusters.model import ServiceKey
+from clusters.runtime.clock import Clock
 from crdt import Change, Origin, OriginSet, Stamp
 from replicator.api.event_buffer import DEFAULT_LIMIT, EventBuffer
 from replicator.api.schema.endpoints import Cause, PastChange

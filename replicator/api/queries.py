@@ -18,7 +18,7 @@ import orjson
 
 from clusters.model import ServiceKey
 from clusters.names import DNS_LABEL, DNS_SUBDOMAIN, LONGEST_NAME, is_dns_label, is_dns_name
-from clusters.problem import Code, Problem
+from clusters.runtime.problem import Code, Problem
 from replicator.api.endpoint_history import endpoint_history
 from replicator.api.schema.common import Rows
 from replicator.api.schema.connections import ConnectionCount

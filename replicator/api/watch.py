@@ -15,7 +15,7 @@ from typing import Any
 import orjson
 from aiohttp import web
 
-from clusters.clock import race
+from clusters.runtime.clock import race
 from replicator.api.event_buffer import EventBuffer
 from replicator.api.views import Selection
 from replicator.errors import LaggedError

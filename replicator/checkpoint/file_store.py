@@ -17,9 +17,9 @@ import structlog
 
 from clusters.errors import ClusterError
 from clusters.folder.manifest_file import read_bounded
-from clusters.problem import Problem
-from clusters.reread import Reread
-from clusters.threads import Threads, hang_of
+from clusters.runtime.problem import Problem
+from clusters.runtime.reread import Reread
+from clusters.runtime.threads import Threads, hang_of
 from replicator.checkpoint.document import KEY, MAX_BYTES, CheckpointError, decode
 
 _FILE = "checkpoint.json.gz"

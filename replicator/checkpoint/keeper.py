@@ -15,11 +15,11 @@ from typing import Protocol
 
 import structlog
 
-from clusters.clock import Clock, Deadline
-from clusters.defects import CURE, Defects, Uncontained, describe
 from clusters.errors import ClusterError
 from clusters.model import ServiceKey
-from clusters.problem import Code, Problem
+from clusters.runtime.clock import Clock, Deadline
+from clusters.runtime.defects import CURE, Defects, Uncontained, describe
+from clusters.runtime.problem import Code, Problem
 from replicator.checkpoint.document import Checkpoint, CheckpointError, decode, encode
 from replicator.checkpoint.file_store import FileStore
 from replicator.origins.decisions import Decision

@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from clusters.clock import Clock
-from clusters.defects import fatal
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock
+from clusters.runtime.defects import fatal
+from clusters.runtime.problem import Problem
 from crdt import pack
 from replicator.checkpoint.document import Checkpoint
-from replicator.controllers.lost_annotations import LostAnnotations
+from replicator.controllers.notices.lost_annotations import LostAnnotations
 from replicator.controllers.router import Router
 from replicator.errors import ProtocolError
 from replicator.origins.decisions import DRAIN, Decision, Subject, Table, counting, holding

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from clusters.clock import Clock, SystemClock
-from clusters.threads import use_daemon_threads
+from clusters.runtime.clock import Clock, SystemClock
+from clusters.runtime.threads import use_daemon_threads
 from replicator.agent.heap import COLLECT_AFTER, keep_trimmed
 from replicator.agent.log import log_to_stderr
 from replicator.config import Config, load_config, unknown_variables

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, cast
 
 import typer
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.api.views import Selection
 from replicator.cli.all_agents import query_all
 from replicator.console.cluster_checks import check_addresses, check_cluster

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-from clusters.fairness import in_turns, namespace_of
+from clusters.runtime.fairness import in_turns, namespace_of
 from replicator.cli import open_connections
 from replicator.cli.all_agents import query_all
 from replicator.console.output import connect, show_note

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from math import inf
 from typing import TYPE_CHECKING, cast
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
 from replicator.console.output import connect, say

@@ -11,7 +11,7 @@ from typing import Annotated
 
 import typer
 
-from clusters.fairness import in_turns
+from clusters.runtime.fairness import in_turns
 from replicator.cli.all_agents import query_all
 from replicator.console import tables as c
 from replicator.console.numbers import minutes

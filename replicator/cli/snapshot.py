@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from clusters.json_values import mapping
+from clusters.runtime.json_values import mapping
 from replicator.cli.diff import diff
 from replicator.cli.state_files import merge_documents, read_documents
 from replicator.console import tables as c

@@ -17,7 +17,7 @@ from clusters.reading.opt_in import BAD_ANNOTATION, IGNORED_EXPORT
 from replicator.agent.storage.journal import OWN_FILE, peek
 from replicator.agent.views.ignored_manifests import ignored_objects, ignored_policy, keys_of
 from replicator.config import Config
-from replicator.controllers.service_warnings import declaration_warnings
+from replicator.controllers.notices.service_warnings import declaration_warnings
 from replicator.routing.applicability import applicable_policy
 from replicator.routing.model import Output
 

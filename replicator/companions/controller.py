@@ -11,7 +11,6 @@ from functools import partial
 from math import inf
 
 from clusters.base import Cluster
-from clusters.clock import Clock, give_way
 from clusters.companion_marks import Companion, Purpose, companion_of, node_companion_name
 from clusters.errors import ClusterError, ClusterUnavailableError, NamespaceUnavailableError
 from clusters.model import (
@@ -25,8 +24,9 @@ from clusters.model import (
 )
 from clusters.names import Reference, is_derived, text_of
 from clusters.policy import HEALTH_SERVICE
-from clusters.problem import Problem
-from clusters.work_queue import WorkQueue
+from clusters.runtime.clock import Clock, give_way
+from clusters.runtime.problem import Problem
+from clusters.runtime.work_queue import WorkQueue
 from replicator.checkpoint.keeper import Store
 from replicator.companions.handover import is_handover
 from replicator.companions.health_services import HEALTH_PROPERTY, HealthServices
@@ -37,9 +37,9 @@ from replicator.companions.planner import consequence, is_failing
 from replicator.companions.sources import CompanionPlan, Sources, with_property
 from replicator.companions.user_annotations import of_node, of_service
 from replicator.config import Config
-from replicator.controllers.events import Events, ServiceReport
 from replicator.controllers.exporter import Exporter
-from replicator.controllers.lost_annotations import NODE, Annotated, LostAnnotations
+from replicator.controllers.notices.events import Events, ServiceReport
+from replicator.controllers.notices.lost_annotations import NODE, Annotated, LostAnnotations
 from replicator.controllers.queue_keys import companion_key
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.late import Late

@@ -7,10 +7,10 @@ from sys import intern
 from typing import Any, NamedTuple
 
 from clusters.companion_marks import Companion, companion_of
-from clusters.json_values import mapping
 from clusters.model import Manifest, ServiceKey
 from clusters.names import texts
 from clusters.policy import PREFIX
+from clusters.runtime.json_values import mapping
 from replicator.companions.ingress_annotations import BACKEND_PROTOCOL
 
 _DEFAULT_AFFINITY_SECONDS = 10800

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 import orjson
 
 from clusters.companion_marks import ANNOTATION_COPIED
-from clusters.json_values import mapping
+from clusters.runtime.json_values import mapping
 
 BACKEND_PROTOCOL = frozenset(
     {

@@ -12,9 +12,9 @@ import asyncio
 import orjson
 import structlog
 
-from clusters.clock import Clock
 from clusters.errors import ClusterError
 from clusters.model import ServiceKey
+from clusters.runtime.clock import Clock
 from replicator.checkpoint.keeper import Store
 from replicator.companions.index import ServicePort
 

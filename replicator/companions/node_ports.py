@@ -13,7 +13,6 @@ from functools import partial
 from heapq import heappop, heappush
 from math import inf
 
-from clusters.clock import Clock
 from clusters.companion_marks import (
     Companion,
     Purpose,
@@ -21,11 +20,12 @@ from clusters.companion_marks import (
     node_companion_name,
 )
 from clusters.errors import ClusterError
-from clusters.fairness import names_in_turns
 from clusters.model import ChangeOp, LocalService, Manifest, Port, Remark, ServiceKey, SliceChange
 from clusters.names import LABEL_PROXIED, text_of
-from clusters.problem import Problem
 from clusters.reading.exports import PROBE_PROPERTY
+from clusters.runtime.clock import Clock
+from clusters.runtime.fairness import names_in_turns
+from clusters.runtime.problem import Problem
 from replicator.checkpoint.keeper import Store
 from replicator.companions.handover import Handovers, handover_slices, is_handover
 from replicator.companions.index import ports_of

@@ -19,10 +19,10 @@ from clusters.companion_marks import (
     is_node_companion_name,
     is_service_owner,
 )
-from clusters.json_values import mapping
 from clusters.model import ChangeOp, Manifest, Port, Remark, SliceChange
 from clusters.names import is_dns_label, owners, texts
 from clusters.policy import HEALTH_SERVICE
+from clusters.runtime.json_values import mapping
 from replicator.companions.index import ServicePort, Shape, ports_of, shape_of
 from replicator.companions.ingress_annotations import with_copies
 

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 
 from clusters import names
 from clusters.companion_marks import ANNOTATION_COMPANION, ANNOTATION_WRITER
-from clusters.json_values import mapping
 from clusters.model import Manifest
 from clusters.policy import ANNOTATIONS, PREFIX
 from clusters.reading.opt_in import EXPORT_ANNOTATION, GLOBAL_ANNOTATION
+from clusters.runtime.json_values import mapping
 from replicator.companions.ingress_annotations import with_copies
 from replicator.companions.nodes import ADDRESS
 from replicator.companions.planner import KEEP_FIREWALL_CLOSED
-from replicator.controllers.lost_annotations import Annotated
+from replicator.controllers.notices.lost_annotations import Annotated
 
 _NOT_BY_USERS = frozenset(
     {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from operator import attrgetter
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.config.loading import keys
 from replicator.config.settings import Config
 

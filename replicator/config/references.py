@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from clusters.addresses import EVERY_OTHER
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.config.settings import Config
 from replicator.errors import did_you_mean
 from replicator.protocol.revocation import kind_of

@@ -28,9 +28,9 @@ from pydantic import (
 )
 
 from clusters.addresses import EVERY_OTHER, AllowLists
-from clusters.concurrency import DEFAULT_CEILING
 from clusters.lease.steps import LeaseTiming
 from clusters.names import DNS_LABEL
+from clusters.runtime.concurrency import DEFAULT_CEILING
 from clusters.settings import ExportMode, NamespaceFilter
 from crdt.stamp import MAX_LABEL, is_label
 from replicator.api.address import Address, TcpAddress, UnixAddress, is_loopback, parse_address

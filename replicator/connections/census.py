@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol
 
-from clusters.clock import Clock, give_way, race
 from clusters.errors import ClusterError
-from clusters.fairness import names_in_turns
+from clusters.runtime.clock import Clock, give_way, race
+from clusters.runtime.fairness import names_in_turns
 from replicator.api.schema.connections import ConnectionCount, OpenConnections, Uncounted
 from replicator.connections.coverage import Coverage
 from replicator.connections.dispatcher import Dispatcher

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.node_agent.data_plane import BYPASS, BYPASS_CURE
 from replicator.node_agent.report import Report
 from replicator.units import listed, plural

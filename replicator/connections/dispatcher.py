@@ -13,11 +13,11 @@ import orjson
 import structlog
 from pydantic import TypeAdapter
 
-from clusters.clock import Clock, give_way
 from clusters.errors import ClusterError
 from clusters.model import ServiceKey
-from clusters.problem import Problem
-from clusters.work_queue import WorkQueue
+from clusters.runtime.clock import Clock, give_way
+from clusters.runtime.problem import Problem
+from clusters.runtime.work_queue import WorkQueue
 from replicator.checkpoint.keeper import Store
 from replicator.connections.ledger import ORDER_NS, Ledger, Timers, Weights
 from replicator.connections.reweighting import Weight

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from clusters.defects import Guard
-from clusters.fairness import in_turns
 from clusters.model import Frontend, ServiceKey
+from clusters.runtime.defects import Guard
+from clusters.runtime.fairness import in_turns
 from clusters.slices.observed import recorded_addresses
 from replicator.connections import direct, reweighting
 from replicator.connections.backends import Decided, decide, offered_addresses, outlets

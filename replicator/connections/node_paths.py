@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from clusters.model import ServiceKey
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.connections.coverage import named_nodes
 from replicator.node_agent.flows import Socket
 from replicator.probing.result import Result

@@ -13,9 +13,9 @@ from typing import Protocol
 import aiohttp
 from pydantic import TypeAdapter
 
-from clusters.clock import Clock, Deadline
 from clusters.errors import ClusterError
 from clusters.model import Manifest
+from clusters.runtime.clock import Clock, Deadline
 from replicator.api.address import TcpAddress
 from replicator.connections import placement
 from replicator.node_agent import connects, report

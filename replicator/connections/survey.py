@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
 from typing import NamedTuple
 
-from clusters.clock import Clock, give_way
 from clusters.model import ServiceKey
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock, give_way
+from clusters.runtime.problem import Problem
 from replicator.connections import node_paths
 from replicator.connections.census import Nodes
 from replicator.connections.dispatcher import Dispatcher

@@ -10,7 +10,7 @@ import json
 import re
 from collections.abc import Iterable, Iterator
 
-from clusters.fairness import names_in_turns
+from clusters.runtime.fairness import names_in_turns
 from replicator.console.address_ranges import overlaps, read_ranges
 from replicator.console.cluster_access import kubectl
 from replicator.console.corefile import CUSTOM, RKE2, check_corefile

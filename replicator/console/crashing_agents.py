@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.console.cluster_access import AGENTS, ALIASED_AGENTS, kubectl
 from replicator.errors import UnreachableError
 from replicator.formats import Json

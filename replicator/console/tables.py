@@ -11,7 +11,7 @@ from ipaddress import ip_address
 from itertools import groupby
 from typing import Any
 
-from clusters.fairness import in_turns, namespace_of
+from clusters.runtime.fairness import in_turns, namespace_of
 from replicator import units
 
 Row = Mapping[str, Any]

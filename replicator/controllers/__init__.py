@@ -22,7 +22,5 @@ For imports, a change queues a key (``queue_keys``). ``plan_writer`` takes it an
    them, unless ``switches`` finds them outdated or ``gap_guard`` misses a replacement.
    Outside the canary namespaces, ``shadow`` only compares them with the existing slices.
 
-``service_warnings``, ``name_warnings``, ``coverage_gaps`` and ``unused_pods`` find what users
-should repair. ``events`` reports that, and each failover, as Kubernetes Events.
-``lost_annotations`` tells ``status`` of objects that were recreated without their annotations.
+``notices`` warns users of what they should repair.
 """

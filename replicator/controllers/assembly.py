@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from clusters.base import Cluster
-from clusters.clock import Clock
-from clusters.defects import Defects
 from clusters.model import Manifest, ServiceKey
-from clusters.work_queue import WorkQueue
+from clusters.runtime.clock import Clock
+from clusters.runtime.defects import Defects
+from clusters.runtime.work_queue import WorkQueue
 from replicator.controllers.inventory import Inventory, InventorySettings
 from replicator.controllers.own_slices import OwnSlices
 from replicator.controllers.remote_view import RemoteView

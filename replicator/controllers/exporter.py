@@ -15,11 +15,11 @@ from typing import Protocol
 import structlog
 
 from clusters.base import Cluster
-from clusters.clock import Clock, give_way
-from clusters.defects import Defects, Uncontained, fatal
 from clusters.errors import ClusterError
 from clusters.model import Endpoints, LocalService, ServiceKey
-from clusters.work_queue import WorkQueue
+from clusters.runtime.clock import Clock, give_way
+from clusters.runtime.defects import Defects, Uncontained, fatal
+from clusters.runtime.work_queue import WorkQueue
 from replicator.controllers.kept_elements import KeptElements
 from replicator.controllers.unknown_exports import UnknownExports
 from replicator.origins.elements import (

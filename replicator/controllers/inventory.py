@@ -14,14 +14,14 @@ from typing import Literal, NamedTuple
 
 from clusters.addresses import ANYWHERE, AllowLists
 from clusters.base import Cluster
-from clusters.clock import Clock
-from clusters.defects import Defects
 from clusters.model import ExportedService, Manifest, ServiceKey
 from clusters.multicluster.conditions import instant
 from clusters.multicluster.held_import import as_written
 from clusters.multicluster.merge import Merged, merge
 from clusters.multicluster.plan import foreign_import, is_held, observed_of
 from clusters.names import exporters_since, is_of_global_service
+from clusters.runtime.clock import Clock
+from clusters.runtime.defects import Defects
 from clusters.settings import NamespaceFilter
 from replicator.controllers.known_policies import KnownPolicies
 from replicator.controllers.own_slices import OwnSlices

@@ -19,7 +19,7 @@ from clusters.model import Endpoint, Endpoints, Remark, ServiceKey
 from clusters.names import ANNOTATION_NAME_HOLDERS, compact_json, is_dns_label, text_of
 from clusters.policy import FailoverOrder
 from replicator.controllers.inventory import Inventory
-from replicator.controllers.name_warnings import Denial, name_warnings
+from replicator.controllers.notices.name_warnings import Denial, name_warnings
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.applicability import local_condition
 from replicator.routing.members import has_name

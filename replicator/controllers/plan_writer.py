@@ -24,9 +24,7 @@ import orjson
 import structlog
 
 from clusters.base import Apply, Cluster
-from clusters.clock import Clock, Deadline, give_way
 from clusters.companion_marks import Companion
-from clusters.defects import Defects, describe
 from clusters.errors import (
     ClusterError,
     ClusterUnavailableError,
@@ -35,9 +33,11 @@ from clusters.errors import (
 )
 from clusters.model import ChangeOp, Manifest, Priority, ServiceKey, SliceChange
 from clusters.names import ANNOTATION_SINCE, owners
-from clusters.pacer import Pacer
-from clusters.problem import Problem
-from clusters.work_queue import WorkQueue
+from clusters.runtime.clock import Clock, Deadline, give_way
+from clusters.runtime.defects import Defects, describe
+from clusters.runtime.pacer import Pacer
+from clusters.runtime.problem import Problem
+from clusters.runtime.work_queue import WorkQueue
 from replicator.controllers.gap_guard import GRACE_SECONDS, guarded
 from replicator.controllers.queue_keys import QueuedEvent, event_key, queued
 from replicator.controllers.switches import WriteCheck, switches

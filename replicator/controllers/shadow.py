@@ -14,11 +14,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
-from clusters.clock import Clock
 from clusters.model import ChangeOp, Manifest, PortSet, ServiceKey, SliceChange
 from clusters.names import LABEL_SERVICE, is_ours, reference, texts
-from clusters.problem import Problem
 from clusters.reading.objects import read_slice
+from clusters.runtime.clock import Clock
+from clusters.runtime.problem import Problem
 from clusters.settings import NamespaceFilter
 from replicator.controllers.renderers import Renderer, RoutedService
 from replicator.origins.commits import Commit, Commits

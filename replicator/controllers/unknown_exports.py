@@ -8,9 +8,9 @@ own imports leave objects behind, so a journal must name the exports beside anot
 from __future__ import annotations
 
 from clusters.base import Cluster
-from clusters.clock import Clock
 from clusters.model import ExportValidity, ServiceKey
 from clusters.names import is_of_global_service
+from clusters.runtime.clock import Clock
 from clusters.settings import NamespaceFilter
 
 _POLL_SECONDS = 1.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 from replicator.diagnosis.attribution import Path, Suspect
 from replicator.diagnosis.codes import Kind
 from replicator.diagnosis.reports import Diagnosis

@@ -1,7 +1,7 @@
 """Declares the severity, grouping and next step of each finding's code.
 
-:mod:`clusters.codes` lists all names, including those of errors. A code without a rule here is a
-fault that is its own cause, and its producer gives the next step.
+:mod:`clusters.runtime.codes` lists all names, including those of errors. A code without a rule here
+is a fault that is its own cause, and its producer gives the next step.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import Flag, StrEnum, auto
 from typing import NamedTuple
 
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 
 
 class Kind(StrEnum):

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from clusters.fairness import names_in_turns
-from clusters.problem import Problem
+from clusters.runtime.fairness import names_in_turns
+from clusters.runtime.problem import Problem
 from replicator.diagnosis.codes import Trait, rule_of
 from replicator.diagnosis.steps import Trace
 from replicator.formats import Json

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
-from clusters.problem import Code, Problem
+from clusters.runtime.problem import Code, Problem
 from replicator.diagnosis.codes import Trait, rule_of
 from replicator.diagnosis.document import as_status, has_source_directory, routing_of
 from replicator.diagnosis.finding import (

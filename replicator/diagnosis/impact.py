@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from clusters.fairness import names_in_turns
+from clusters.runtime.fairness import names_in_turns
 from replicator.diagnosis.codes import Trait
 from replicator.diagnosis.finding import Harm, Sample
 from replicator.diagnosis.reports import Diagnosis, Reports, answered

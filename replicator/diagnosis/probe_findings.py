@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 from replicator.diagnosis.codes import RETURNS, rule_of
 from replicator.diagnosis.family_findings import of_family
 from replicator.diagnosis.finding import CHECK_FAILED, Facts, Finding, Harm, Sample, Symptom, named

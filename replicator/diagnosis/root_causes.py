@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 from replicator.diagnosis.attribution import Path, Suspect
 from replicator.diagnosis.codes import Kind, rule_of
 from replicator.diagnosis.finding import Facts, Finding, Sample

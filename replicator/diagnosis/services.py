@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from clusters.fairness import names_in_turns
-from clusters.problem import Code
+from clusters.runtime.fairness import names_in_turns
+from clusters.runtime.problem import Code
 from replicator.diagnosis.document import routing_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
 from replicator.diagnosis.steps import Step, Trace, not_exported, with_export_cause

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
-from clusters.fairness import names_in_turns
+from clusters.runtime.fairness import names_in_turns
 from replicator.formats.traces import TraceRow
 from replicator.units import listed
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from clusters.fairness import in_turns, names_in_turns, namespaces_of
+from clusters.runtime.fairness import in_turns, names_in_turns, namespaces_of
 from replicator.diagnosis.attribution import Suspect
 from replicator.diagnosis.codes import RETURNS, Kind, Trait, rule_of
 from replicator.diagnosis.family_findings import consequence, never_accepted

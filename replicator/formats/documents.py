@@ -12,9 +12,9 @@ from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
-from clusters.encoding import as_utf8
 from clusters.errors import ManifestError
 from clusters.folder.manifests import GivenTwice, decode_text, parse_documents, unique
+from clusters.runtime.encoding import as_utf8
 from replicator.errors import InputError
 from replicator.formats.plan_input import CURE
 

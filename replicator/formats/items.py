@@ -13,7 +13,7 @@ from typing_extensions import TypedDict
 
 from clusters.endpoint_attributes import ATTRIBUTES
 from clusters.model import NO_TARGET_REF, Endpoint, Port, PortSet, ServiceKey
-from clusters.problem import ForeignCode
+from clusters.runtime.problem import ForeignCode
 from crdt import Stamp, StampError
 from replicator.errors import InputError
 from replicator.formats import Json

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from clusters.addresses import opt_in_range
-from clusters.json_values import mapping
 from clusters.model import Endpoint, ExportedService, ServiceKey
+from clusters.runtime.json_values import mapping
 from crdt import Stamp
 from replicator.errors import InputError
 from replicator.formats import Json

@@ -17,7 +17,7 @@ from typing import Protocol
 
 import structlog
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.config import Peer
 from replicator.formats.mtu import MtuRow
 from replicator.mtu.path_test import Outcome

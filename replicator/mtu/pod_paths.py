@@ -15,7 +15,7 @@ from random import Random
 
 import structlog
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.formats.mtu import MtuRow
 from replicator.mtu.echo import Packets, packets_with_handshake
 from replicator.mtu.path_test import RETRY_SECONDS, Measurement, Outcome, measure

@@ -10,7 +10,6 @@ from random import Random
 
 import structlog
 
-from clusters.clock import Clock
 from clusters.kubernetes.back_off import BackOff
 from clusters.kubernetes.client import ApiSession
 from clusters.kubernetes.list_steps import Listing, ListPage, OpenWatch, Wait
@@ -20,6 +19,7 @@ from clusters.kubernetes.reflector import Reflector
 from clusters.kubernetes.watch_decoder import ObjectEvent, Op
 from clusters.model import Manifest
 from clusters.names import LABEL_PROXIED
+from clusters.runtime.clock import Clock
 from replicator.node_agent import connects
 from replicator.node_agent.closer import ReadyEndpoints
 from replicator.node_agent.flows import Socket

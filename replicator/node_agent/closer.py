@@ -19,9 +19,9 @@ from random import Random
 
 import structlog
 
-from clusters.clock import Clock, race
-from clusters.defects import Guard
 from clusters.errors import ClusterError
+from clusters.runtime.clock import Clock, race
+from clusters.runtime.defects import Guard
 from replicator.node_agent.flows import Flow, Socket
 from replicator.node_agent.host import Host, HostError
 from replicator.node_agent.kube_proxy import Sync

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from ipaddress import ip_address
 from math import inf
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.node_agent.flows import Socket
 from replicator.probing.dialer import Dial, with_handshake
 from replicator.probing.result import Result

@@ -13,10 +13,10 @@ from random import Random
 import aiohttp
 import structlog
 
-from clusters.clock import Clock, SystemClock, race
 from clusters.kubernetes.client import ApiSession, WarningLog
 from clusters.kubernetes.connection import ApiConnection
-from clusters.threads import use_daemon_threads
+from clusters.runtime.clock import Clock, SystemClock, race
+from clusters.runtime.threads import use_daemon_threads
 from replicator.node_agent.api import OrderWatch, ready_endpoints
 from replicator.node_agent.closer import Closer
 from replicator.node_agent.connects import Connects

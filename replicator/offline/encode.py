@@ -14,7 +14,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from itertools import accumulate
 
-from clusters.encoding import as_utf8
 from clusters.errors import ManifestError
 from clusters.folder.manifests import Located
 from clusters.kubernetes.api_errors import ApiStatus
@@ -32,9 +31,10 @@ from clusters.kubernetes.watch_decoder import (
 )
 from clusters.model import NO_TARGET_REF, Endpoint, Manifest, PortSet, ServiceKey, Skipped
 from clusters.names import reference
-from clusters.problem import ForeignCode
 from clusters.reading.catalog import ServiceCatalog, is_foreign
 from clusters.reading.objects import order_of, skipped_key
+from clusters.runtime.encoding import as_utf8
+from clusters.runtime.problem import ForeignCode
 from clusters.settings import ExportMode, NamespaceFilter
 from crdt import Stamp, StampError
 from replicator.errors import InputError

@@ -13,8 +13,6 @@ from typing import cast
 from clusters import names
 from clusters.addresses import AllowLists
 from clusters.base import Cluster
-from clusters.clock import SystemClock
-from clusters.defects import Uncontained
 from clusters.errors import ManifestError
 from clusters.folder.manifests import Located
 from clusters.model import (
@@ -31,15 +29,17 @@ from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.exports import SKIPPED_PORTS_PROPERTY
 from clusters.reading.objects import service_label
 from clusters.reading.single_writer import WRITER_PROPERTY
+from clusters.runtime.clock import SystemClock
+from clusters.runtime.defects import Uncontained
 from clusters.settings import ExportMode, NamespaceFilter
 from clusters.slices.observed import is_proxied, observe
 from replicator.config import Config
 from replicator.config.settings import Target
 from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import Inventory, InventorySettings
+from replicator.controllers.notices.service_warnings import FOREIGN_IMPORT
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.controllers.service_view import ServiceView
-from replicator.controllers.service_warnings import FOREIGN_IMPORT
 from replicator.controllers.unexported_imports import GRACE_SECONDS
 from replicator.errors import InputError
 from replicator.formats import Json

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from clusters.addresses import opt_in_range
-from clusters.clock import Clock
 from clusters.model import ExportedService, LocalService, ServiceKey
 from clusters.names import can_exist
+from clusters.runtime.clock import Clock
 from clusters.slices.manifest import refusal
 from crdt import CrdtError, OriginSet, Version
 from crdt.entries import ADD

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from clusters.endpoint_attributes import ATTRIBUTES
-from clusters.json_values import mapping
-from clusters.problem import ForeignCode
+from clusters.runtime.json_values import mapping
+from clusters.runtime.problem import ForeignCode
 from crdt import CanonicalError, Head, Stamp, StampError, pack
 from crdt.entries import REMOVE
 from replicator.errors import InputError, ProtocolError

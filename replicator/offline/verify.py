@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from crdt import Entry, Head, OriginSet
 from replicator.errors import ProtocolError
 from replicator.formats import Json

@@ -18,9 +18,9 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Any, NamedTuple
 
-from clusters.durations import parse_duration
 from clusters.model import ServiceKey
 from clusters.names import is_dns_name
+from clusters.runtime.durations import parse_duration
 from crdt import pack
 from crdt.stamp import is_label
 from replicator.errors import InputError

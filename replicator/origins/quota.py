@@ -12,7 +12,7 @@ from typing import Annotated, NamedTuple
 
 from annotated_types import Ge
 
-from clusters.problem import Code, Problem
+from clusters.runtime.problem import Code, Problem
 from replicator.origins.copy_on_write import Layer
 from replicator.origins.elements import place_of
 from replicator.origins.schema import ENDPOINT

@@ -18,7 +18,7 @@ from typing import Any
 import msgpack
 
 from clusters.endpoint_attributes import ATTRIBUTES
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 from replicator.errors import ProtocolError
 from replicator.protocol.codec import pack_plain, unpack_plain
 

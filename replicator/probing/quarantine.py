@@ -12,8 +12,8 @@ from functools import partial
 from inspect import getargvalues
 from traceback import walk_tb
 
-from clusters.defects import Defects, Guard
 from clusters.model import ServiceKey
+from clusters.runtime.defects import Defects, Guard
 from replicator.probing.groups import Group, Probe, Target
 from replicator.probing.reachability import PathMonitor
 from replicator.probing.reader import Reading

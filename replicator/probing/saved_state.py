@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field, replace
 
-from clusters.fairness import in_turns
 from clusters.model import ServiceKey
+from clusters.runtime.fairness import in_turns
 from replicator.probing.eligibility import Eligibility
 from replicator.probing.groups import Group, Place, Service
 from replicator.probing.levels import NODE, PORT

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from clusters.clock import Clock, Deadline
+from clusters.runtime.clock import Clock, Deadline
 from replicator.probing.dialer import Dial
 from replicator.probing.groups import Probe
 from replicator.probing.latency import LONGEST_TIMEOUT

@@ -21,7 +21,7 @@ from typing import Any, TypeVar
 
 import msgpack
 
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 from crdt import Base, Entry, Head
 from replicator.errors import ProtocolError
 from replicator.protocol import fields as w

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 from crdt.stamp import is_label
 from replicator.errors import ProtocolError
 

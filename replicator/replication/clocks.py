@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 
 LIMIT_NS = 500_000_000
 """Clock skew above this limit, after allowing for measurement error, is reported as a problem."""

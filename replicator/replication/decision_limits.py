@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Container
 from typing import NamedTuple
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.errors import CheckFailedError
 from replicator.origins.decisions import DECISION_LIMIT, STALE, WEIGHT, Decision, Table, Topic
 from replicator.replication.decision_reports import DAY_NS

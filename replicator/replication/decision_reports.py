@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.errors import CheckFailedError, ProtocolError, RefusedError
 from replicator.origins.decisions import MEMBER, Decision, Topic
 from replicator.protocol.signatures import UnknownIssuerError

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.protocol.messages import Hello
 from replicator.replication.decisions import Decisions
 

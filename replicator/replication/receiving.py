@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import assert_never
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from crdt import Entry, Head, Origin, OriginSet
 from replicator.errors import ProtocolError
 from replicator.origins.commits import Commit, Delay

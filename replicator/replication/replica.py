@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 
-from clusters.problem import ForeignCode
+from clusters.runtime.problem import ForeignCode
 from replicator.errors import ProtocolError
 from replicator.origins.decisions import Decision
 from replicator.origins.own_origin import OwnOrigin

@@ -23,7 +23,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from crdt import Head, Origin, Version
 from replicator.errors import ProtocolError
 from replicator.origins.remote_origin import RemoteOrigin

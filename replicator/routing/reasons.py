@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import NamedTuple
 
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 
 
 class Reason(StrEnum):

@@ -11,7 +11,7 @@ import math
 from collections.abc import Mapping
 from typing import Any
 
-from clusters.problem import ForeignCode, Problem
+from clusters.runtime.problem import ForeignCode, Problem
 from replicator.errors import ProtocolError
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.base import (

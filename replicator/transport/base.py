@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from clusters.problem import Code, Problem
+from clusters.runtime.problem import Code, Problem
 from replicator.errors import RefusedError, TransportError
 from replicator.protocol.identity import PeerIdentity
 

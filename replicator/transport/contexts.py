@@ -13,7 +13,7 @@ from typing import Protocol
 
 from cryptography import x509
 
-from clusters.secret_file import secret_file
+from clusters.runtime.secret_file import secret_file
 from replicator.errors import PkiError
 from replicator.protocol.signatures import PrivateKey
 from replicator.transport.alerts import AlertingConnection

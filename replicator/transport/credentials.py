@@ -16,7 +16,7 @@ from typing import Annotated
 from annotated_types import Predicate
 from cryptography import x509
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.errors import PkiError
 from replicator.protocol.identity import PeerIdentity, identity_of
 from replicator.protocol.revocation import NOBODY, Refused, can_be_refused

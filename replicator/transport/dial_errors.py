@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
-from clusters.lookups import is_unanswered
+from clusters.runtime.lookups import is_unanswered
 from replicator.errors import RefusedError, ReplicatorError, TransportError
 from replicator.transport.base import NameLookupError
 from replicator.transport.certificate_check import is_fatal

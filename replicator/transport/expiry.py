@@ -11,7 +11,7 @@ from datetime import datetime
 
 from cryptography import x509
 
-from clusters.problem import Code, Problem
+from clusters.runtime.problem import Code, Problem
 from replicator.protocol.renewal_advice import (
     RENEW_INTERMEDIATE,
     REPLACE_CA,

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
-from clusters.encoding import as_utf8
+from clusters.runtime.encoding import as_utf8
 from replicator.errors import PkiError
 from replicator.protocol.signatures import PrivateKey, is_supported
 

@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from clusters.lookups import socket_addresses
+from clusters.runtime.lookups import socket_addresses
 from replicator.transport.websocket import clear_tracebacks
 
 LINK_SEGMENT = 1140

@@ -18,9 +18,9 @@ from datetime import datetime
 
 import structlog
 
-from clusters.clock import Clock
-from clusters.file_watch import watching
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock
+from clusters.runtime.file_watch import watching
+from clusters.runtime.problem import Problem
 from replicator.errors import ConfigError, PkiError, ReplicatorError
 from replicator.protocol.identity import PeerIdentity
 from replicator.protocol.revocation import Refused

@@ -23,7 +23,7 @@ from datetime import datetime
 import aiohttp
 from aiohttp import web
 
-from clusters.problem import Code
+from clusters.runtime.problem import Code
 from replicator.protocol.identity import PeerIdentity, identity_of, read_certificate, refusing
 from replicator.transport.base import HIGH_WATER, NORMAL, ONLY_BINARY, TOO_BIG, LinkClosed
 from replicator.transport.overload.connection_limiter import cut

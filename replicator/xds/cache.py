@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from clusters.clock import SystemClock
-from clusters.defects import Defects, Guard
 from clusters.model import ServiceKey
-from clusters.problem import Problem
+from clusters.runtime.clock import SystemClock
+from clusters.runtime.defects import Defects, Guard
+from clusters.runtime.problem import Problem
 from replicator.routing.model import Output
 from replicator.routing.source import RouteSource
 from replicator.xds.names import Name, names_of, parse_name, selected, suggestions

@@ -12,8 +12,8 @@ import grpc
 import structlog
 from envoy.service.discovery.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
 
-from clusters.defects import Defects
-from clusters.problem import Problem
+from clusters.runtime.defects import Defects
+from clusters.runtime.problem import Problem
 from replicator.api.address import TcpAddress
 from replicator.config.settings import Xds
 from replicator.errors import ConfigError

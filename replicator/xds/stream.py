@@ -11,7 +11,7 @@ import grpc
 from envoy.config.core.v3.base_pb2 import Node
 from envoy.service.discovery.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
 
-from clusters.problem import Code, Problem
+from clusters.runtime.problem import Code, Problem
 from replicator.api.eds import EDS
 from replicator.errors import RefusedError
 from replicator.xds.cache import ResourceCache

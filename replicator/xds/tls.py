@@ -6,9 +6,9 @@ from pathlib import Path
 
 import grpc
 
-from clusters.problem import Problem
-from clusters.reread import Reread
-from clusters.threads import hang_of
+from clusters.runtime.problem import Problem
+from clusters.runtime.reread import Reread
+from clusters.runtime.threads import hang_of
 from replicator.errors import PkiError
 from replicator.transport.pem import parse_certificates, parse_key, read_file
 

@@ -131,7 +131,7 @@ def _run(handle: asyncio.Handle) -> None:
 
 
 class VirtualClock:
-    """Implements :class:`clusters.clock.Clock` with the running loop's time.
+    """Implements :class:`clusters.runtime.clock.Clock` with the running loop's time.
 
     The wall clock starts at the real time, which OpenSSL uses to verify certificates.
     """

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from itertools import combinations, count
 from math import ceil
 
-from clusters.clock import race
+from clusters.runtime.clock import race
 from replicator.origins.decisions import Setting, Subject
 from testbed.virtual.object_store import key_of
 from testbed.world.cluster import PROXIED_NAMES, Cluster, cluster_of

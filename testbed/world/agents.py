@@ -15,11 +15,11 @@ from typing import Any
 
 import orjson
 
-from clusters.clock import Clock, race
 from clusters.errors import ClusterUnavailableError
 from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.lease.steps import REFUSED, Answer
 from clusters.lease.store import Contact, LeaseClaim, LeaseRecord
+from clusters.runtime.clock import Clock, race
 from replicator.agent.clusters import open_node_agents
 from replicator.agent.leader_takeover import Lifecycle
 from replicator.agent.surroundings import Surroundings

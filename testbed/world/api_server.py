@@ -12,11 +12,11 @@ from typing import NoReturn, Self
 import orjson
 from multidict import CIMultiDict
 
-from clusters.clock import Clock
 from clusters.kubernetes.client import ApiSession, ApiUnreachableError, _Request
 from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.kubernetes.connection_settings import ConnectionSettings
 from clusters.model import ChangeOp, Manifest
+from clusters.runtime.clock import Clock
 from replicator.agent.clusters import kubernetes_settings
 from replicator.config import Config
 from testbed.virtual.object_store import KINDS, ObjectStore

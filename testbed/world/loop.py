@@ -85,7 +85,7 @@ class SocketFreeLoop(asyncio.BaseEventLoop):
 
 
 class LoopClock:
-    """Implements ``clusters.clock.Clock``. OpenSSL needs a wall clock near the real time."""
+    """Implements ``Clock``. OpenSSL needs a wall clock near the real time."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()

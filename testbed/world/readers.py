@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import orjson
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
-from clusters.clock import race
+from clusters.runtime.clock import race
 from replicator.agent.build import Parts
 from replicator.api.discovery import DiscoveryServer, prometheus
 from replicator.api.queries import QUERIES, Queries

@@ -67,12 +67,10 @@ def exports(module_name):
 
 
 def codes():
-    """The declared codes. Releases up to 1.2 listed them only in the manual."""
-    if (ROOT / "clusters" / "codes.py").exists():
-        names = get_args(import_module("clusters.codes").Code)
-    else:
-        page = (ROOT / "docs" / "reference" / "error-codes.md").read_text("utf-8")
-        names = re.findall(r"\w+", " ".join(re.findall(r"^\| (`.+?) \|", page, re.MULTILINE)))
+    """The declared codes. This also runs in the previous release's tree."""
+    [path] = (ROOT / "clusters").rglob("codes.py")
+    module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
+    names = get_args(import_module(module).Code)
     return (f"code {name}" for name in names)
 
 

@@ -13,7 +13,7 @@ from replicator.agent.storage.journal import Journal
 from replicator.cli.main import main
 from replicator.config import parse_config, unknown_variables
 from replicator.errors import JournalError
-from replicator.origins import compat
+from replicator.origins import unsigned_decisions
 from tests.compat.agents import FIXTURES
 from tests.compat.releases import RELEASES
 
@@ -126,7 +126,7 @@ def test_journal_migration_keeps_only_the_latest_unsigned_decisions_that_have_an
         ([5, "a", "south"], ["admit", 2, 1, "a"]),
         ([5, "b", "south"], ["forget", 1, 1, "b"]),
     ]
-    found = compat.extract((pack(key), 1, 0, pack(value)) for key, value in cells)
-    problems = compat.problems(compat.load(compat.dump(found)))
+    found = unsigned_decisions.extract((pack(key), 1, 0, pack(value)) for key, value in cells)
+    problems = unsigned_decisions.problems(unsigned_decisions.load(unsigned_decisions.dump(found)))
     commands = [problem.message.split("`")[1] for problem in problems]
     assert commands == ["drain west --last", "weight east 100 --service shop/cart"]

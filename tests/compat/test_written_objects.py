@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.companions.known_ports import KnownPorts
 from tests.compat.agents import FIXTURES
 from tests.compat.written_objects import NODE_PORTS, FolderStore

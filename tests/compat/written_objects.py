@@ -9,8 +9,8 @@ import json
 import sys
 from pathlib import Path
 
-from clusters.clock import SystemClock
 from clusters.model import ServiceKey
+from clusters.runtime.clock import SystemClock
 from replicator.companions.index import ServicePort
 from replicator.companions.known_ports import KnownPorts
 from tests.replicator.controllers.members import clashing, publish

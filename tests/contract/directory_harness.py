@@ -15,9 +15,9 @@ from typing import Any
 
 import yaml
 
-from clusters.clock import Clock, SystemClock
 from clusters.folder.cluster import DirectoryCluster
 from clusters.model import ServiceKey
+from clusters.runtime.clock import Clock, SystemClock
 from clusters.settings import ExportMode, NamespaceFilter
 from tests.support.scripted_api import eventually
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import random
 
-from clusters.clock import SystemClock
 from clusters.kubernetes import KubernetesSettings
 from clusters.kubernetes.cluster import KubernetesCluster
+from clusters.runtime.clock import SystemClock
 from clusters.settings import ExportMode, NamespaceFilter
 from testbed.agents import ACCOUNT
 from testbed.kube.control_plane import ControlPlane

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from deploy.release import ROOT, run
 from replicator.lab.chaos.run import Run
 from replicator.lab.chaos.script import Fault, Script, parse

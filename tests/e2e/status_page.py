@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.demo.screen import Screen
 from replicator.lab.demo.stage import Plan, Stage
 from replicator.lab.demo.world import DemoWorld

@@ -7,7 +7,7 @@ import pytest
 import pytest_asyncio
 import yaml
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.agent.clusters import open_lease
 from replicator.config import parse_config
 from testbed.kube.api import ApiError

@@ -15,10 +15,10 @@ import pytest_asyncio
 import yaml
 
 from bench.kube_pair import SOURCE, TARGET, Pair
-from clusters.clock import SystemClock
 from clusters.kubernetes import KubernetesSettings, WatchSettings
 from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.model import ServiceKey
+from clusters.runtime.clock import SystemClock
 from clusters.settings import ExportMode, NamespaceFilter
 from testbed.agents import ACCOUNT
 from testbed.objects import SERVICES, SLICES, SOURCE_LABEL, change, offer, readiness, service

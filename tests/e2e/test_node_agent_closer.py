@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.node_agent.closer import Closer
 from replicator.node_agent.host import Host
 from replicator.node_agent.metrics import NodeMetrics

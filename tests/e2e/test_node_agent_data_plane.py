@@ -14,7 +14,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.node_agent import data_plane, run
 from replicator.node_agent.host import Host
 from replicator.node_agent.kube_proxy import KubeProxy

@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
-from clusters.clock import SystemClock
 from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.kubernetes.objects import KubernetesSettings
+from clusters.runtime.clock import SystemClock
 from clusters.settings import ExportMode, NamespaceFilter
 from replicator.connections.nodes import EXCLUDED, NodeAgents
 from testbed.kube.control_plane import ControlPlane

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.harness.processes import AGENT, Churn, World
 from replicator.lab.harness.relay import REGIONS, one_way_ms
 from replicator.origins.decisions import Subject

@@ -6,8 +6,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from clusters.clock import SystemClock
 from clusters.model import Endpoint, Port
+from clusters.runtime.clock import SystemClock
 from replicator.probing.dialer import dial_tcp, thorough
 from replicator.probing.prober import Prober, Scope
 from replicator.probing.result import Result

@@ -32,8 +32,8 @@ KINDS = {
 }
 LIMITS = {
     "replicator.api.event_buffer._MAX_BYTES": 0,
-    "replicator.controllers.lost_annotations.REMEMBER_HOURS": 2 / 3600,
-    "replicator.controllers.lost_annotations._EXPIRY_INTERVAL_SECONDS": 1,
+    "replicator.controllers.notices.lost_annotations.REMEMBER_HOURS": 2 / 3600,
+    "replicator.controllers.notices.lost_annotations._EXPIRY_INTERVAL_SECONDS": 1,
     "replicator.controllers.plan_writer._FAILED_SECONDS": 2,
     "replicator.controllers.plan_writer._REVERT_WINDOW_SECONDS": 2,
     "replicator.probing.reader.FLAP_SECONDS": 2,

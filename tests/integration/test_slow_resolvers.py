@@ -6,9 +6,9 @@ from functools import partial
 
 from aiohttp import web
 
-from clusters.clock import SystemClock
 from clusters.kubernetes.client import ApiSession, ApiUnreachableError, WarningLog
 from clusters.kubernetes.connection import ApiConnection
+from clusters.runtime.clock import SystemClock
 from testbed.kube.ports import free_ports
 from testbed.virtual.tls_agent_harness import TlsAgentHarness
 from testbed.waiting import eventually

@@ -12,9 +12,9 @@ from typing import get_args
 
 import pytest
 
-from clusters import codes
 from clusters.errors import ClusterError
-from clusters.problem import Problem
+from clusters.runtime import codes
+from clusters.runtime.problem import Problem
 from deploy.reference.error_codes import sections
 
 ROOT = Path(__file__).parents[2]
@@ -90,11 +90,11 @@ def reported(nodes):
 
 
 def test_each_reported_code_is_declared(reported):
-    assert reported.difference(DECLARED) == set(), "add it to clusters/codes.py"
+    assert reported.difference(DECLARED) == set(), "add it to clusters/runtime/codes.py"
 
 
 def test_each_declared_code_is_reported(reported):
-    assert set(DECLARED) - reported == set(), "remove it from clusters/codes.py"
+    assert set(DECLARED) - reported == set(), "remove it from clusters/runtime/codes.py"
 
 
 def test_no_dictionary_spells_out_a_code(nodes):
@@ -126,5 +126,5 @@ def test_an_undeclared_code_is_reported_unchanged_at_run_time():
 
 
 def test_reporting_a_problem_does_not_load_the_declaration():
-    script = "import sys, replicator.errors; sys.exit('clusters.codes' in sys.modules)"
+    script = "import sys, replicator.errors; sys.exit('clusters.runtime.codes' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=False).returncode == 0

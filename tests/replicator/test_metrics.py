@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from clusters.counters import Count, Series
 from clusters.kubernetes.list_steps import Relist
+from clusters.runtime.counters import Count, Series
 from replicator import __version__
 from replicator.metrics import Metrics
 

@@ -10,13 +10,13 @@ from typing import cast
 
 import pytest
 
-from clusters.clock import Clock
-from clusters.concurrency import Concurrency
 from clusters.errors import NamespaceUnavailableError, WriteError
 from clusters.model import ChangeOp, Endpoint, Port, ServiceKey, SliceChange
 from clusters.names import LABEL_SERVICE
+from clusters.runtime.clock import Clock
+from clusters.runtime.concurrency import Concurrency
+from clusters.runtime.work_queue import WorkQueue
 from clusters.simulated import SimulatedCluster
-from clusters.work_queue import WorkQueue
 from replicator.agent.views.health import readable
 from testbed.virtual.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 from tests.support.backend_harness import running_backend

@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.members import status_of
-from clusters.clock import Clock, SystemClock
+from clusters.runtime.clock import Clock, SystemClock
 from replicator.lab.chaos.faults import Victims
 from replicator.lab.chaos.page import page
 from replicator.lab.chaos.phases import Result

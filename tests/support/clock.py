@@ -8,7 +8,7 @@ from itertools import count
 
 
 class FakeClock:
-    """Implements :class:`clusters.clock.Clock`; see :meth:`advance` and :meth:`run_for`."""
+    """Implements :class:`clusters.runtime.clock.Clock`; see :meth:`advance` and :meth:`run_for`."""
 
     def __init__(
         self, *, monotonic: float = 1000.0, wall_ns: int = 1_764_655_200_000_000_000

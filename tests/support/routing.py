@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from clusters.base import ClusterHealth
-from clusters.defects import Uncontained
 from clusters.model import LocalService
+from clusters.runtime.defects import Uncontained
 from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import InventorySettings
 from replicator.controllers.plan_writer import PlanWriter

@@ -7,8 +7,8 @@ import contextlib
 from collections.abc import AsyncIterator, Sequence
 
 from clusters.model import Endpoint, Endpoints, ExportedService, LocalService, Port, ServiceKey
+from clusters.runtime.work_queue import WorkQueue
 from clusters.simulated import SimulatedCluster
-from clusters.work_queue import WorkQueue
 from replicator.origins.decisions import Rules, Setting, Subject, counting
 from replicator.routing.staleness import Policy, Rule
 from tests.support.clock import FakeClock

@@ -12,12 +12,12 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from clusters.clock import Clock, Deadline
 from clusters.errors import ClusterError, ClusterUnavailableError, LeaseConflictError
 from clusters.lease.election import Elector
 from clusters.lease.steps import REFUSED, Answer, AskLeader, ReadLease, Step, WriteLease
 from clusters.lease.store import LeaseStore
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock, Deadline
+from clusters.runtime.problem import Problem
 
 _MIN_WAIT_SECONDS = 0.001
 _STALLED_SECONDS = 1.0

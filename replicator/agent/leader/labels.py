@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from clusters.clock import Clock
 from clusters.errors import ClusterError
+from clusters.runtime.clock import Clock
 from replicator.agent.leader.election import Leadership
 
 LEADER = "leader"

@@ -9,7 +9,7 @@ from math import inf
 
 import structlog
 
-from clusters.clock import Clock, race
+from clusters.runtime.clock import Clock, race
 from replicator.agent.leader.election import Leadership
 from replicator.agent.standby_probes.standby import ProbeResponder
 from replicator.errors import ReplicatorError

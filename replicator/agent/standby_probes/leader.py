@@ -10,7 +10,7 @@ from math import inf
 
 import structlog
 
-from clusters.clock import Clock, Deadline, Timer
+from clusters.runtime.clock import Clock, Deadline, Timer
 from replicator.agent.standby_probes.messages import (
     HEARTBEAT_SECONDS,
     POLICY_VIOLATION,

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from clusters.base import Cluster
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.agent.standby_probes.leader import StandbyDial
 from replicator.formats.status import StandbyRow
 from replicator.probing.prober import Scope

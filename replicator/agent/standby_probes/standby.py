@@ -15,8 +15,8 @@ from math import inf
 from typing import NoReturn
 
 from clusters.addresses import AllowLists
-from clusters.clock import Clock, race
 from clusters.model import Port
+from clusters.runtime.clock import Clock, race
 from replicator.agent.standby_probes.messages import (
     HEARTBEAT_SECONDS,
     POLICY_VIOLATION,

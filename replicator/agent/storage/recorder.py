@@ -20,8 +20,8 @@ from typing import TypeVar, assert_never
 
 import structlog
 
-from clusters.clock import Clock, Deadline, Timer
-from clusters.threads import HANG_SECONDS
+from clusters.runtime.clock import Clock, Deadline, Timer
+from clusters.runtime.threads import HANG_SECONDS
 from crdt import Origin
 from replicator.agent.storage.database import hanging
 from replicator.agent.storage.journal import Journal

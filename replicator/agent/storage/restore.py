@@ -10,20 +10,20 @@ from typing import NamedTuple
 import structlog
 
 from clusters.base import Cluster
-from clusters.clock import Clock
 from clusters.errors import ClusterUnavailableError
 from clusters.folder.cluster import DirectoryCluster
+from clusters.runtime.clock import Clock
 from crdt import Origin, OriginSet, StampClock, pack
 from replicator import __version__
 from replicator.agent.storage.journal import Journal, OwnState, RemoteState
 from replicator.agent.storage.source_record import former_run
 from replicator.config import Config
 from replicator.errors import JournalError, ProtocolError
-from replicator.origins import compat
+from replicator.origins import unsigned_decisions
 from replicator.origins.own_origin import OwnOrigin
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.protocol.codec import decode_record
-from replicator.protocol.compat import LegacyHead, decode_stored_head
+from replicator.protocol.sharded_heads import LegacyHead, decode_stored_head
 from replicator.protocol.signatures import Signer
 from replicator.replication.decision_times import ENDED
 from replicator.replication.decisions import REPLACED, Written
@@ -123,7 +123,8 @@ async def _replica(  # noqa: PLR0913 - injected dependencies
     replica.decisions.recall(await journal.recall(REPLACED) or pack([]))
     replica.decisions.times.recall(await journal.recall(ENDED) or pack([]))
     replica.decisions.adopt(
-        compat.load(await journal.recall(compat.UNSIGNED) or pack([])), clock.wall_ns()
+        unsigned_decisions.load(await journal.recall(unsigned_decisions.UNSIGNED) or pack([])),
+        clock.wall_ns(),
     )
     replica.expect_members(known, clock.monotonic())
     return replica
@@ -157,9 +158,12 @@ async def _restore(
 
 async def _upgrade(journal: Journal, own: OwnOrigin, remotes: list[RemoteState]) -> None:
     """Save the unsigned decisions of release 0.1 before the next head removes them."""
-    if await journal.recall(compat.UNSIGNED) is None:
+    if await journal.recall(unsigned_decisions.UNSIGNED) is None:
         entries = chain(own.elements.entries(), *(remote.entries for remote in remotes))
-        await journal.remember(compat.UNSIGNED, compat.dump(compat.extract(entries)))
+        await journal.remember(
+            unsigned_decisions.UNSIGNED,
+            unsigned_decisions.dump(unsigned_decisions.extract(entries)),
+        )
     own.open_epoch(own.epoch)
 
 

@@ -12,9 +12,9 @@ from itertools import groupby, islice
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from clusters.clock import Clock
 from clusters.model import Endpoint, ExportValidity, Manifest, ServiceKey
 from clusters.names import source_cluster_of
+from clusters.runtime.clock import Clock
 from clusters.slices.observed import observe
 from clusters.slices.plan import MOST_PORT_SETS
 from crdt import Stamp, Version

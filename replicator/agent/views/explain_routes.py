@@ -9,7 +9,7 @@ from clusters.policy import AFFINITY, ROUTING_ANNOTATIONS
 from replicator.agent.views.route_warnings import refusal
 from replicator.agent.views.routing_report import DECISION_KINDS, RoutingReport
 from replicator.api.schema.explain import ExplainedRoute, RoutedCluster
-from replicator.controllers.unused_pods import OUT_OF_USE
+from replicator.controllers.notices.unused_pods import OUT_OF_USE
 from replicator.diagnosis.family_findings import of_family
 from replicator.diagnosis.probe_findings import of_packet_loss, of_services
 from replicator.diagnosis.undrain_advice import LEAVE_LAST_RESORT, SWITCH_OVER

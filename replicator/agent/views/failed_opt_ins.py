@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from clusters.fairness import in_turns
 from clusters.model import ExportValidity, LocalService, ServiceKey
-from clusters.problem import Code, Problem
 from clusters.reading.opt_in import BAD_ANNOTATION, IGNORED_EXPORT
+from clusters.runtime.fairness import in_turns
+from clusters.runtime.problem import Code, Problem
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.views.similar_names import similar
 from replicator.units import listed

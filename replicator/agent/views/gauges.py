@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from clusters.clock import Clock, give_way
-from clusters.defects import Defects
+from clusters.runtime.clock import Clock, give_way
+from clusters.runtime.defects import Defects
 from replicator.agent.links import Links
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.views.health import Health, readable

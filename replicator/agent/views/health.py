@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Protocol, cast
 
 from clusters.base import ClusterHealth
-from clusters.clock import Clock
-from clusters.fairness import in_turns, names_in_turns, namespaces_of
-from clusters.problem import Code, Problem
+from clusters.runtime.clock import Clock
+from clusters.runtime.fairness import in_turns, names_in_turns, namespaces_of
+from clusters.runtime.problem import Code, Problem
 from replicator.agent.failover import Failover
 from replicator.agent.leader.election import Leadership
 from replicator.agent.links import Links

@@ -10,12 +10,12 @@ import structlog
 
 from clusters.addresses import opt_in_range
 from clusters.base import Cluster
-from clusters.clock import Clock
-from clusters.fairness import in_turns
 from clusters.folder.cluster import DirectoryCluster
 from clusters.folder.walk import IGNORED_CURE
 from clusters.model import ServiceKey
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock
+from clusters.runtime.fairness import in_turns
+from clusters.runtime.problem import Problem
 from replicator.agent.failover import ProbeSettings
 from replicator.agent.local_cluster import LocalCluster
 from replicator.agent.views.failed_opt_ins import FailedOptIns

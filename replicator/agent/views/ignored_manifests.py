@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from clusters.model import LocalService, ServiceKey
 from clusters.names import IMPORT_KIND
 from clusters.policy import AFFINITY, CLOSE_AFTER, HEALTH_SERVICE, MIN_READY
-from clusters.problem import Problem
 from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.opt_in import GLOBAL_ANNOTATION
+from clusters.runtime.problem import Problem
 from replicator.config import Config
 from replicator.units import listed
 

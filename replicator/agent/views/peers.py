@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import cast
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.agent.links import Links
 from replicator.agent.views.clusters import milliseconds
 from replicator.agent.views.remote_query import RemoteQueries

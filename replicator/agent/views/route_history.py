@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from clusters.fairness import names_in_turns
 from clusters.model import ServiceKey
+from clusters.runtime.fairness import names_in_turns
 from replicator.api.schema.endpoints import RouteChange, RouteChanges, RouteTimeline
 from replicator.controllers.service_planner import ServicePlanner
 from replicator.routing.history import Change, Timeline

@@ -9,10 +9,10 @@ from heapq import nsmallest
 from itertools import groupby, islice
 from operator import attrgetter
 
-from clusters.clock import Clock
-from clusters.fairness import in_turns, names_in_turns
 from clusters.model import Endpoint, ServiceKey
 from clusters.policy import GLOBAL_DEFAULT, Affinity, read_policy
+from clusters.runtime.clock import Clock
+from clusters.runtime.fairness import in_turns, names_in_turns
 from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.dependence import overloaded, unprobed_on_suspect, without_alternative
 from replicator.agent.views.lossy_routes import Routes, kept_on, smallest_remainders

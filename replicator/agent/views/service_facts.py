@@ -20,7 +20,7 @@ from replicator.agent.views.failed_opt_ins import REASONS, FailedOptIns
 from replicator.agent.views.probed_ports import doubts_of
 from replicator.api.schema.explain import OptInKeys
 from replicator.config import Config
-from replicator.controllers.coverage_gaps import uses_of
+from replicator.controllers.notices.coverage_gaps import uses_of
 from replicator.controllers.own_slices import serving_addresses
 from replicator.controllers.router import Preview
 from replicator.controllers.service_view import ServiceView

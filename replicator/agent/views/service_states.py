@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
 
-from clusters.fairness import names_in_turns
 from clusters.model import ServiceKey
 from clusters.policy import Affinity
+from clusters.runtime.fairness import names_in_turns
 from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.service_facts import FactReader
 from replicator.agent.views.trace_turns import TraceTurns

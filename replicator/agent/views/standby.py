@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any, Never, Self
 
-from clusters.clock import Clock
-from clusters.defects import Defects
+from clusters.runtime.clock import Clock
+from clusters.runtime.defects import Defects
 from replicator import __version__
 from replicator.agent.leader.election import Leadership
 from replicator.agent.leader.labels import STANDBY

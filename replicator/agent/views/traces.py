@@ -10,11 +10,11 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import chain, islice, zip_longest
 
-from clusters.fairness import in_turns
 from clusters.model import Endpoints, ExportValidity, ServiceKey
+from clusters.runtime.fairness import in_turns
 from replicator.agent.views.client_routes import routes_with_clients
 from replicator.agent.views.service_facts import FactReader
-from replicator.controllers.coverage_gaps import UNPROTECTED, UNSERVED
+from replicator.controllers.notices.coverage_gaps import UNPROTECTED, UNSERVED
 from replicator.diagnosis.steps import Step, Trace, not_exported
 from replicator.diagnosis.trace import trace
 from replicator.formats.traces import MAX_TRACED, TraceRow, Traces, Unexported

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import cache
 
 from clusters.addresses import numeric_key
-from clusters.fairness import names_in_turns
+from clusters.runtime.fairness import names_in_turns
 from replicator.diagnosis.policies.audience import narrowed, separate_policy
 from replicator.diagnosis.policies.blocking import Blocked, Gap, gaps
 from replicator.diagnosis.policies.destinations import (

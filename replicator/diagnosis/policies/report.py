@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from typing_extensions import TypedDict
 
-from clusters.fairness import in_turns, names_in_turns, namespace_of
+from clusters.runtime.fairness import in_turns, names_in_turns, namespace_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom
 from replicator.formats import Json
 from replicator.units import listed, plural

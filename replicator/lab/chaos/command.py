@@ -11,7 +11,7 @@ from typing import Annotated, Any
 
 import typer
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.console.cluster_access import NAMESPACE
 from replicator.console.output import SummaryFormat, emit, render, say, shown_name, table, warn
 from replicator.errors import CheckFailedError, InputError

@@ -18,7 +18,7 @@ from typing import Any
 
 import aiohttp
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.errors import CheckFailedError, InputError
 from replicator.lab.chaos.etcd_members import Members, text
 from replicator.lab.chaos.faults import Victims

@@ -14,10 +14,10 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from clusters.clock import Clock
 from clusters.names import LABEL_PROXIED, LABEL_SOURCE_CLUSTER
 from clusters.policy import PROBE
 from clusters.reading.opt_in import GLOBAL_ANNOTATION
+from clusters.runtime.clock import Clock
 from replicator.console.cluster_access import AGENTS
 from replicator.console.output import warn
 from replicator.diagnosis.codes import Trait

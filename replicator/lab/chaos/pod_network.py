@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterable
 from pathlib import Path
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.lab.chaos.folders import replace
 from replicator.lab.chaos.ledger import region_number
 from replicator.probing.reachability import Result

@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.errors import CheckFailedError
 from replicator.lab.chaos.ledger import Change, Element, Ledger, Tally
 from replicator.lab.chaos.phases import Phase, Result, Timeline, Transition

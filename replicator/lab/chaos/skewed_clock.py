@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.chaos.folders import replace
 
 _POLL_SECONDS = 0.1

@@ -8,7 +8,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Protocol
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.console.output import read_file, shown_name, warn
 from replicator.errors import InputError
 from replicator.lab.chaos.cluster import Cluster

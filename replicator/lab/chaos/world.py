@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.api.client import AgentClient
 from replicator.diagnosis.document import as_status
 from replicator.diagnosis.findings import findings_of

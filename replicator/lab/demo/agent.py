@@ -9,7 +9,7 @@ import os
 import sys
 from pathlib import Path
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.agent.surroundings import Surroundings
 from replicator.cli.agent import run_agent
 from replicator.config import load_config

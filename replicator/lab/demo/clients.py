@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.lab.demo.network import Pod
 from replicator.lab.demo.world import DemoWorld
 

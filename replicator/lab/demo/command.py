@@ -41,7 +41,7 @@ def demo(
     servers on loopback. Exits with 1 if a failover does not happen, the replicas do not converge or
     the drain fails a request. All processes and temporary files are removed at exit.
     """
-    from clusters.clock import SystemClock  # noqa: PLC0415 - slow to import
+    from clusters.runtime.clock import SystemClock  # noqa: PLC0415 - slow to import
     from replicator.lab.demo.run import run  # noqa: PLC0415 - slow to import
     from replicator.lab.demo.stage import Plan  # noqa: PLC0415 - slow to import
     from replicator.lab.harness.processes import AgentFailedError  # noqa: PLC0415 - slow to import

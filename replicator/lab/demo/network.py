@@ -10,7 +10,7 @@ import json
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.lab.chaos.folders import replace
 from replicator.lab.harness.relay import one_way_ms
 from replicator.probing.dialer import dial_tcp

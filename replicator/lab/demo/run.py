@@ -6,7 +6,7 @@ import asyncio
 import tempfile
 from pathlib import Path
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.lab.demo.playground import Playground
 from replicator.lab.demo.screen import Screen
 from replicator.lab.demo.stage import Plan, Stage

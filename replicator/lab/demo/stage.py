@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from clusters.clock import Clock, race
+from clusters.runtime.clock import Clock, race
 from replicator.errors import CheckFailedError
 from replicator.lab.demo.clients import PER_SECOND, clients_of
 from replicator.lab.demo.picture import Picture

@@ -13,7 +13,7 @@ from typing import Any
 import aiohttp
 from aiohttp import web
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.cli.signing import Options, submit
 from replicator.console.output import Format
 from replicator.lab.chaos.folders import Target, replace

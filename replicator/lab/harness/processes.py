@@ -19,7 +19,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 from replicator.api.address import TcpAddress
 from replicator.api.client import AgentClient
 from replicator.errors import CheckFailedError, ReplicatorError

@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 
 Ways = tuple[int, ...]
 BOTH: Ways = (0, 1)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from clusters.defects import Uncontained
 from clusters.model import (
     ChangeOp,
     Endpoint,
@@ -17,6 +16,7 @@ from clusters.model import (
     SliceChange,
 )
 from clusters.names import source_cluster_of
+from clusters.runtime.defects import Uncontained
 from clusters.simulated import SimulatedCluster
 from replicator.controllers.assembly import build_planner
 from replicator.controllers.inventory import InventorySettings

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 
 SHARE = 0.5
 """The long-term fraction of time that one cluster may use."""

@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 import yaml
 
-from clusters.clock import SystemClock
 from clusters.errors import WriteError
 from clusters.folder.cluster import DirectoryCluster
 from clusters.folder.own_files import OwnFiles
 from clusters.model import ChangeOp, Endpoint, LocalService, Port, ServiceKey, SliceChange
+from clusters.runtime.clock import SystemClock
 from clusters.settings import ExportMode, NamespaceFilter
 from clusters.slices.plan import plan
 from tests.clusters.folder.watched_directory import text_of, unprivileged

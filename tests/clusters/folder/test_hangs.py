@@ -2,8 +2,8 @@
 
 import asyncio
 
-from clusters import file_watch
 from clusters.folder import source
+from clusters.runtime import file_watch
 from testbed.waiting import eventually
 from tests.clusters.folder.watched_directory import CART, WatchedDirectory, text_of
 from tests.support.clock import FakeClock

@@ -10,10 +10,10 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 
-from clusters.clock import Clock, SystemClock
 from clusters.folder.source import QUIET_SECONDS, Folder
 from clusters.model import Endpoint, ServiceKey
 from clusters.reading.catalog import ServiceCatalog, Touched
+from clusters.runtime.clock import Clock, SystemClock
 from clusters.settings import ExportMode, NamespaceFilter
 from tests.support.clock import FakeClock
 from tests.support.scripted_api import eventually

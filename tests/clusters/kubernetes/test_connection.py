@@ -18,12 +18,12 @@ from typing import Any
 import pytest
 import structlog
 
-from clusters.clock import SystemClock
 from clusters.kubernetes.client import ApiSession, ApiUnreachableError, WarningLog
 from clusters.kubernetes.connection import ApiConnection
 from clusters.kubernetes.credentials import CredentialsError
 from clusters.kubernetes.kubeconfig import KubeconfigError
-from clusters.lookups import Resolver
+from clusters.runtime.clock import SystemClock
+from clusters.runtime.lookups import Resolver
 from testbed.waiting import eventually
 from tests.clusters.kubernetes.certificates import Authority
 from tests.clusters.kubernetes.kubeconfigs import kubeconfig, write
@@ -451,9 +451,9 @@ async def test_a_plugin_receives_the_exec_extension(tmp_path, clock):
 
 _EXITS = """
 import asyncio, os, sys
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from clusters.kubernetes.connection import ApiConnection
-from clusters.threads import use_daemon_threads
+from clusters.runtime.threads import use_daemon_threads
 
 async def main(path, started):
     use_daemon_threads()

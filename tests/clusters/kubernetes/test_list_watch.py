@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from clusters.counters import Count, Series
 from clusters.errors import ClusterUnavailableError
 from clusters.kubernetes.api_errors import ApiStatus, status_of
 from clusters.kubernetes.back_off import BackOff
@@ -26,6 +25,7 @@ from clusters.kubernetes.watch_decoder import (
     WatchDecoder,
     WatchEvent,
 )
+from clusters.runtime.counters import Count, Series
 
 CASES = Path(__file__).parents[2] / "data" / "cases" / "watch"
 SETTINGS = WatchSettings()

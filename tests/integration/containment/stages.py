@@ -19,7 +19,7 @@ ROUTING = [
     "replicator.routing.decide:_route",
     "replicator.controllers.remote_view:RemoteView.view",
     "replicator.controllers.renderers:ObjectRenderer.render",
-    "replicator.controllers.events:Events.plan",
+    "replicator.controllers.notices.events:Events.plan",
 ]
 PROBING = [
     "replicator.probing.table:Table.add",

@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusters.defects import FatalError
+from clusters.runtime.defects import FatalError
 from replicator.controllers import exporter
 from replicator.errors import UnreachableError
 from tests.integration.containment.injection import Bug

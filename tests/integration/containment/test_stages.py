@@ -23,7 +23,7 @@ VIEWS = [
 TASKS = [
     "replicator.connections.census:Census.step",
     "replicator.connections.survey:Survey.run",
-    "replicator.controllers.events:Events.due",
+    "replicator.controllers.notices.events:Events.due",
     "replicator.agent.mtu_tests:MtuTests.run",
     "replicator.agent.views.ignored_inputs:IgnoredInputs.problems",
     "replicator.agent.failover:Failover._measure_links",

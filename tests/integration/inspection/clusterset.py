@@ -17,7 +17,7 @@ from unittest.mock import patch
 import typer
 from structlog.testing import capture_logs
 
-from clusters.file_watch import Moves
+from clusters.runtime.file_watch import Moves
 from replicator.api.address import parse_address
 from replicator.api.discovery import DiscoveryServer
 from replicator.cli.main import COMMANDS, run_app

@@ -2,9 +2,9 @@
 
 from structlog.testing import capture_logs
 
-from clusters.clock import race
 from clusters.errors import ClusterError
-from clusters.problem import Problem
+from clusters.runtime.clock import race
+from clusters.runtime.problem import Problem
 from replicator.agent.expiry_notices import ExpiryNotices
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 

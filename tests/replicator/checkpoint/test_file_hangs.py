@@ -23,7 +23,7 @@ async def test_a_read_that_hangs_is_reported_and_freezes_routing_for_a_minute(
     tmp_path, monkeypatch
 ):
     clock = FakeClock()
-    monkeypatch.setattr("clusters.threads.SystemClock", lambda: clock)
+    monkeypatch.setattr("clusters.runtime.threads.SystemClock", lambda: clock)
     keeper = Keeper(FileStore(tmp_path, "a/b"), IdleAgent(), "a/b", clock)
     with Gate() as gate:
         monkeypatch.setattr("replicator.checkpoint.file_store.read_bounded", gate)

@@ -4,7 +4,7 @@ import resource
 
 import pytest
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.cli import agent
 from replicator.errors import ConfigError
 from replicator.transport.overload.connection_limiter import affordable

@@ -1,6 +1,6 @@
 """A region whose leader writes closing orders."""
 
-from clusters.work_queue import WorkQueue
+from clusters.runtime.work_queue import WorkQueue
 from replicator.connections.dispatcher import Dispatcher
 from replicator.node_agent import orders
 from replicator.origins.decisions import Subject

@@ -1,7 +1,7 @@
 """When closing orders are written while many services fail over."""
 
 from clusters.model import Priority, ServiceKey
-from clusters.work_queue import WorkQueue
+from clusters.runtime.work_queue import WorkQueue
 from replicator.connections.dispatcher import Dispatcher
 from replicator.node_agent import orders
 from tests.clusters.makers import object_of

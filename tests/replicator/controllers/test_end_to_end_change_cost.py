@@ -13,8 +13,8 @@ from cProfile import Profile
 import pytest
 
 from clusters.model import ServiceKey
+from clusters.runtime.work_queue import WorkQueue
 from clusters.simulated import SimulatedCluster
-from clusters.work_queue import WorkQueue
 from crdt import OriginSet, StampClock
 from replicator.controllers.exporter import Exporter
 from replicator.controllers.remote_view import RemoteView

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from clusters.defects import Defects
 from clusters.errors import ManifestError
 from clusters.model import Endpoint, ExportedService, LocalService, ServiceKey, Skipped
+from clusters.runtime.defects import Defects
+from clusters.runtime.work_queue import WorkQueue
 from clusters.simulated import SimulatedCluster
-from clusters.work_queue import WorkQueue
 from crdt import OriginSet, StampClock
 from replicator.controllers.exporter import Exporter, Statements
 from replicator.origins.elements import ClusterInfo, cluster_element, elements_of

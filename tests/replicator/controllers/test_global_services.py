@@ -8,8 +8,8 @@ from typing import Any
 
 from clusters.kubernetes import KubernetesSettings
 from clusters.model import Endpoint, ExportedService, Port
+from clusters.runtime.work_queue import WorkQueue
 from clusters.settings import ExportMode
-from clusters.work_queue import WorkQueue
 from tests.support.backend_harness import CART, BackendHarness, cart_slice, running_backend
 from tests.support.memory_api import MemoryApi, Object
 from tests.support.routing import FakeRemoteView, planner_of, writer_of

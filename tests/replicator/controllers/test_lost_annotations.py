@@ -6,7 +6,11 @@ import pytest
 
 from clusters.names import Reference
 from replicator.checkpoint.document import Checkpoint, decode, encode
-from replicator.controllers.lost_annotations import Annotated, LostAnnotations, SavedAnnotation
+from replicator.controllers.notices.lost_annotations import (
+    Annotated,
+    LostAnnotations,
+    SavedAnnotation,
+)
 
 CART = Reference("ServiceImport", "shop", "cart")
 POLICY = {"replicator.dev/failover": "west,*"}

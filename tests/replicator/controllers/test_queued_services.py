@@ -3,8 +3,8 @@
 import pytest
 
 from clusters.model import GlobalService, LocalService
+from clusters.runtime.work_queue import WorkQueue
 from clusters.settings import NamespaceFilter
-from clusters.work_queue import WorkQueue
 from tests.clusters.makers import CART, slice_of
 from tests.support.clock import FakeClock
 from tests.support.routing import FakeRemoteView, StaticCluster, planner_of

@@ -10,7 +10,7 @@ import pytest
 
 from clusters.model import Endpoint, Endpoints, Priority
 from clusters.names import source_cluster_of
-from clusters.work_queue import WorkQueue
+from clusters.runtime.work_queue import WorkQueue
 from replicator.controllers.own_slices import ready_addresses
 from replicator.origins.decisions import Subject
 from tests.clusters.makers import CART

@@ -1,7 +1,7 @@
 """The Events of a service whose only ready pod, such as a database's primary, is remote."""
 
 from clusters.model import ServiceKey
-from replicator.controllers.events import BURST, Events, ServiceReport
+from replicator.controllers.notices.events import BURST, Events, ServiceReport
 from replicator.routing.model import Reason, RouteOutcome, Summary
 
 KEY = ServiceKey("shop", "primary")

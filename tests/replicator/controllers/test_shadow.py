@@ -18,9 +18,9 @@ from clusters.model import (
     Port,
     ServiceKey,
 )
+from clusters.runtime.work_queue import WorkQueue
 from clusters.settings import NamespaceFilter
 from clusters.simulated import SimulatedCluster
-from clusters.work_queue import WorkQueue
 from replicator.controllers.shadow import OURS, THEIRS, Shadow
 from tests.clusters.makers import CART, entry, slice_of
 from tests.clusters.multicluster.import_store import export

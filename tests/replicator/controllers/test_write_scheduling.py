@@ -7,11 +7,11 @@ from itertools import product
 import pytest
 from structlog.testing import capture_logs
 
-from clusters.concurrency import Concurrency
 from clusters.kubernetes.api_errors import ApiStatus, write_error_of
 from clusters.kubernetes.client import ApiUnreachableError
 from clusters.model import ChangeOp, Priority, ServiceKey, SliceChange
-from clusters.work_queue import WorkQueue
+from clusters.runtime.concurrency import Concurrency
+from clusters.runtime.work_queue import WorkQueue
 from replicator.controllers.gap_guard import GRACE_SECONDS
 from replicator.controllers.plan_writer import PlanWriter
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time

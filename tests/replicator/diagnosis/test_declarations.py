@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from clusters import codes
+from clusters.runtime import codes
 from deploy.reference.error_codes import sections
 from replicator.diagnosis.codes import DECLARED, Trait, rule_of
 from replicator.routing.model import Reason

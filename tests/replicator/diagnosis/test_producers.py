@@ -8,7 +8,7 @@ import pytest
 from clusters.base import ClusterHealth, ResourceHealth
 from clusters.errors import NamespaceUnavailableError, WriteError
 from clusters.model import ServiceKey
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.agent.views.health import outdated_view, problem_rows, readable
 from replicator.connections import node_paths
 from replicator.diagnosis.findings import with_findings

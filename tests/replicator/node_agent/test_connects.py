@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.connections.nodes import NodeAgents
 from replicator.node_agent import connects, server
 from replicator.node_agent.api import OrderWatch

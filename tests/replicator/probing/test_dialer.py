@@ -8,8 +8,8 @@ from unittest.mock import patch
 
 import pytest
 
-from clusters.clock import SystemClock
 from clusters.model import Endpoint, Port
+from clusters.runtime.clock import SystemClock
 from replicator.mtu.echo import SOCKETS, packets_with_handshake
 from replicator.probing.dialer import dial_tcp
 from replicator.probing.prober import Prober, Scope

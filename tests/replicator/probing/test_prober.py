@@ -5,7 +5,7 @@ import asyncio
 from hypothesis import given
 from hypothesis import strategies as st
 
-from clusters.clock import race
+from clusters.runtime.clock import race
 from replicator.probing.prober import Prober, Scope
 from replicator.probing.reachability import Result
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time

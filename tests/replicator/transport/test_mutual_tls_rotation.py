@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.errors import PkiError, RefusedError
 from replicator.protocol.identity import PeerIdentity
 from replicator.protocol.revocation import fingerprint

@@ -11,5 +11,5 @@ def test_a_hanging_certificate_file_delays_no_handshake_and_is_reported(tmp_path
     tls = ServerTls(path, tmp_path / "tls.key", None)
     with hanging_file(path):
         assert (tls._reload(), tls.problems) == (None, [])
-        monkeypatch.setattr("clusters.reread.HANG_SECONDS", 0)
+        monkeypatch.setattr("clusters.runtime.reread.HANG_SECONDS", 0)
         assert [problem.code for problem in tls.problems] == ["reload_hangs"]

@@ -1,6 +1,6 @@
 """The bounded list of an agent's problems."""
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from replicator.agent.views.health import readable
 
 

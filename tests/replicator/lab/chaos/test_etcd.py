@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.chaos.etcd import Etcd
 from replicator.lab.chaos.ledger import Element
 from replicator.lab.chaos.run import View

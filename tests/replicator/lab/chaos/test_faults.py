@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from cryptography.x509 import load_pem_x509_certificate
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.chaos.faults import FAULTS, Victims
 from replicator.lab.chaos.folders import Target, manifest
 from replicator.lab.chaos.ledger import Element, Ledger

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.errors import InputError, UnreachableError
 from replicator.lab.chaos.cluster import Cluster
 from replicator.lab.chaos.installation import Installation, objects

@@ -2,7 +2,7 @@ import asyncio
 
 import pytest
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.lab.demo.network import Network, Pod, ProbeDialer
 from replicator.lab.demo.workload import proxied, slice_of
 from replicator.probing.reachability import Result

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from clusters.clock import SystemClock
+from clusters.runtime.clock import SystemClock
 from replicator.config import load_config
 from replicator.lab.harness.processes import AgentFailedError, Churn, World, hold_port
 from tests.support.certificates import now

@@ -19,9 +19,9 @@ from replicator.lab.simulation.plan import READY_BIT, Outage, Plan, Routing, Ste
 from replicator.lab.simulation.run import run
 from replicator.probing import outage, recovery
 from replicator.probing import reachability as monitor
-from replicator.routing import decide
+from replicator.routing import evaluation
 from replicator.routing.model import Output, Reason
-from replicator.routing.ranks import Rank
+from replicator.routing.ranks import Rank, Ranking
 from tests.replicator.lab.simulation.shapes import shape_of
 
 pytestmark = pytest.mark.extended
@@ -63,7 +63,7 @@ def ignore_failures(*_):
 
 def fail_closed(original, inputs, name, *_):
     rank, reason = original(inputs, name)
-    return (Rank.FORBIDDEN if reason is Reason.UNREACHABLE else rank), reason
+    return Ranking(Rank.FORBIDDEN if reason is Reason.UNREACHABLE else rank, reason)
 
 
 def xds_ignores_probes(original, self, view, output):
@@ -98,10 +98,10 @@ def probe_another_cluster(original, self, _cluster, key):
 @pytest.mark.parametrize(
     ("rule", "owner", "name", "fault"),
     [
-        ("R1", decide, "rank_of", ignore_probes),
+        ("R1", evaluation, "rank_of", ignore_probes),
         ("R1", outage, "shows_outage", ignore_failures),
         ("R1", recovery, "RECOVERY_SECONDS", inf),
-        ("R2", decide, "rank_of", fail_closed),
+        ("R2", evaluation, "rank_of", fail_closed),
         ("R3", RouteInputs, "of", xds_ignores_probes),
         ("R3", renderers, "_rendered", render_one_cluster),
         ("R4", document._Path, "restored", forget_verdicts),

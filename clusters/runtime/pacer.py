@@ -10,7 +10,7 @@ import asyncio
 from collections import deque
 from math import inf
 
-from clusters.clock import Clock
+from clusters.runtime.clock import Clock
 
 _ROUTINE_SECONDS = 0.02
 """A write takes about ten iterations, which must be short for a failover to pass a backlog."""

@@ -10,8 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from clusters.file_watch import POLL_SECONDS, Moves, watching
 from clusters.folder.manifest_file import counts
+from clusters.runtime.file_watch import POLL_SECONDS, Moves, watching
 from tests.support.clock import FakeClock
 
 
@@ -57,7 +57,7 @@ async def test_without_a_free_inotify_instance_the_watch_polls_until_it_gets_one
 
     clock = FakeClock()
     with monkeypatch.context() as patch:
-        patch.setattr("clusters.file_watch.Observer", exhausted)
+        patch.setattr("clusters.runtime.file_watch.Observer", exhausted)
         with watching(tmp_path, clock=clock, counts=counts) as watch:
             for _ in range(2):
                 waiting = asyncio.create_task(watch.wait())
@@ -74,7 +74,7 @@ async def test_without_a_free_inotify_instance_the_watch_polls_until_it_gets_one
 async def test_a_directory_that_is_recreated_with_its_old_inode_is_watched_again(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("clusters.file_watch._inodes", lambda _: [(1, 1)])  # As on ext4.
+    monkeypatch.setattr("clusters.runtime.file_watch._inodes", lambda _: [(1, 1)])  # As on ext4.
     watched = tmp_path / "watched"
     watched.mkdir()
     with watching(watched, clock=FakeClock(), counts=counts) as watch:

@@ -7,14 +7,14 @@ import threading
 
 import pytest
 
-from clusters.threads import DaemonExecutor, Threads
+from clusters.runtime.threads import DaemonExecutor, Threads
 from testbed.waiting import eventually
 from tests.support.clock import FakeClock
 from tests.support.hangs import Gate
 
 _EXITS = """
 import asyncio, threading
-from clusters.threads import Threads, use_daemon_threads
+from clusters.runtime.threads import Threads, use_daemon_threads
 
 async def main():
     use_daemon_threads()

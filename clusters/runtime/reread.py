@@ -8,7 +8,7 @@ from concurrent.futures import Future, wait
 from threading import Lock
 from typing import Generic, TypeVar
 
-from clusters.threads import HANG_SECONDS, DaemonExecutor
+from clusters.runtime.threads import HANG_SECONDS, DaemonExecutor
 
 T = TypeVar("T")
 
@@ -35,7 +35,7 @@ class Reread(Generic[T]):
 
     @property
     def hangs(self) -> bool:
-        """Whether a read has been running for :data:`~clusters.threads.HANG_SECONDS`."""
+        """Whether a read has been running for :data:`~clusters.runtime.threads.HANG_SECONDS`."""
         return not self._newest.done() and time.monotonic() - self._began >= HANG_SECONDS
 
     def __call__(self) -> T:

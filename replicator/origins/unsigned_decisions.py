@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from clusters.problem import Problem
+from clusters.runtime.problem import Problem
 from crdt import Entry, pack
 from crdt.entries import ADD
 from replicator.origins import decisions as d

@@ -34,8 +34,8 @@ from watchdog.events import (
 from watchdog.observers import Observer
 from watchdog.observers.api import BaseObserver
 
-from clusters.clock import Clock
-from clusters.reread import Reread
+from clusters.runtime.clock import Clock
+from clusters.runtime.reread import Reread
 
 RESCAN_SECONDS = 5.0
 """The rescan interval when no event arrives."""

@@ -2,8 +2,8 @@
 
 import pytest
 
-from clusters import reread
-from clusters.reread import Reread
+from clusters.runtime import reread
+from clusters.runtime.reread import Reread
 from testbed.waiting import wait_for
 from tests.support.hangs import Gate
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from clusters.concurrency import Concurrency
 from clusters.model import Priority
-from clusters.slots import Flow, Refusal, Slots
+from clusters.runtime.concurrency import Concurrency
+from clusters.runtime.slots import Flow, Refusal, Slots
 
 RESTORE, REROUTE, LIVE, BULK = Priority
 

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from clusters.concurrency import Concurrency
 from clusters.model import Priority, ServiceKey
-from clusters.work_queue import STARVED_SECONDS, BackOff, WorkQueue
+from clusters.runtime.concurrency import Concurrency
+from clusters.runtime.work_queue import STARVED_SECONDS, BackOff, WorkQueue
 from tests.support.clock import FakeClock
 
 

@@ -9,8 +9,8 @@ Keys leave in :class:`~clusters.model.Priority` order. Within a priority, the cl
 the work take turns, and so do the namespaces of each cluster. A priority that has had a
 backlog for :data:`STARVED_SECONDS` shares every fourth turn, so no key waits forever.
 
-:class:`~clusters.slots.Slots` limits the keys in flight. A namespace that has used up its share
-holds up only its own less urgent keys.
+:class:`~clusters.runtime.slots.Slots` limits the keys in flight. A namespace that has used up its
+share holds up only its own less urgent keys.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from itertools import chain
 from math import inf
 from typing import Generic, TypeVar
 
-from clusters.clock import Clock
-from clusters.concurrency import Concurrency
 from clusters.model import Priority, ServiceKey
-from clusters.slots import Flow, Slots
+from clusters.runtime.clock import Clock
+from clusters.runtime.concurrency import Concurrency
+from clusters.runtime.slots import Flow, Slots
 
 K = TypeVar("K", bound=Hashable)
 

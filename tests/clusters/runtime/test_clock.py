@@ -9,7 +9,7 @@ import weakref
 
 import pytest
 
-from clusters.clock import Deadline, SystemClock
+from clusters.runtime.clock import Deadline, SystemClock
 from tests.support.clock import FakeClock
 
 

@@ -11,10 +11,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
-from clusters.clock import Clock
 from clusters.immutable import immutable
 from clusters.model import ChangeOp, Manifest, Priority, Remark, ServiceKey, SliceChange
 from clusters.multicluster.conditions import instant
+from clusters.runtime.clock import Clock
 from replicator.routing.describe import describe
 from replicator.routing.faults import has_fault
 from replicator.routing.model import Reason, RouteOutcome, Summary

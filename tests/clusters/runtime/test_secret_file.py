@@ -1,6 +1,6 @@
 import os
 
-from clusters.secret_file import secret_file
+from clusters.runtime.secret_file import secret_file
 
 
 def test_without_memfd_a_secret_file_has_mode_0600_and_is_removed_after_use(monkeypatch):

@@ -22,8 +22,8 @@ from enum import Enum, auto
 from math import ceil
 from typing import NamedTuple
 
-from clusters.concurrency import Concurrency
 from clusters.model import Priority
+from clusters.runtime.concurrency import Concurrency
 
 _RESERVED = 1 / 16
 """The share of the ceiling that stays free for each more urgent priority, or other namespaces."""

@@ -4,8 +4,8 @@ A disk or a name server can hang instead of failing, and no signal interrupts su
 default threads are unfit for that: all work shares a few of them, and a process cannot exit before
 they have ended. Here, each kind of work has its own threads, and nothing ever joins them.
 
-:class:`Threads` serves callers that can await. :mod:`clusters.reread` serves those that cannot, and
-:mod:`clusters.lookups` resolves names.
+:class:`Threads` serves callers that can await. :mod:`clusters.runtime.reread` serves those that
+cannot, and :mod:`clusters.runtime.lookups` resolves names.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from queue import SimpleQueue
 from threading import Semaphore, Thread
 from typing import Any, ParamSpec, TypeVar
 
-from clusters.clock import Clock, SystemClock
+from clusters.runtime.clock import Clock, SystemClock
 
 P = ParamSpec("P")
 T = TypeVar("T")

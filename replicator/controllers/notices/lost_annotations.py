@@ -16,9 +16,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from clusters.fairness import in_turns
 from clusters.names import Reference
-from clusters.problem import Problem
+from clusters.runtime.fairness import in_turns
+from clusters.runtime.problem import Problem
 from replicator.units import listed
 
 REMEMBER_HOURS = 72

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from clusters.pacer import Pacer
+from clusters.runtime.pacer import Pacer
 
 
 @pytest.mark.parametrize(("cost", "expected"), [(0, 9), (3, 2), (4, 1)])

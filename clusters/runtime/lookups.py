@@ -1,8 +1,8 @@
 """Resolves host names with the system's resolver, with at most one lookup for each name.
 
 The C library cannot cancel a lookup. A caller that gives up therefore leaves it running, and later
-callers share its result. With :func:`clusters.threads.use_daemon_threads`, no lookup waits for that
-of another name.
+callers share its result. With :func:`clusters.runtime.threads.use_daemon_threads`, no lookup waits
+for that of another name.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import structlog
 from aiohttp.abc import AbstractResolver, ResolveResult
 from aiohttp.resolver import ThreadedResolver
 
-from clusters.threads import ignore_error, result_of
+from clusters.runtime.threads import ignore_error, result_of
 
 _FRESH_SECONDS = 0.25
 """How long :class:`FallbackResolver` waits for a lookup before it uses the previous one."""

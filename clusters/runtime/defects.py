@@ -16,9 +16,9 @@ from typing import Self, TypeVar
 
 import structlog
 
-from clusters.clock import Clock
 from clusters.model import ServiceKey
-from clusters.problem import Problem
+from clusters.runtime.clock import Clock
+from clusters.runtime.problem import Problem
 
 CURE = "report this bug with the agent's log; if it began with an upgrade, roll that back"
 _FIRST_SECONDS = 1.0

@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from clusters.lookups import FallbackResolver, Resolver, listening_addresses, lookup_seconds
-from clusters.threads import use_daemon_threads
+from clusters.runtime.lookups import FallbackResolver, Resolver, listening_addresses, lookup_seconds
+from clusters.runtime.threads import use_daemon_threads
 from replicator.transport.overload.connection_limiter import listen
 from testbed.waiting import eventually
 from tests.support.hangs import Gate, SystemResolver

@@ -1,7 +1,7 @@
 """The type in which every component reports something that needs an operator's attention.
 
-Only mypy checks codes against :mod:`clusters.codes`. At run time a code is a plain string, so an
-unknown one cannot stop an agent, and the list is never imported.
+Only mypy checks codes against :mod:`clusters.runtime.codes`. At run time a code is a plain string,
+so an unknown one cannot stop an agent, and the list is never imported.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ ForeignCode = NewType("ForeignCode", str)
 """A code from another agent, which may run another release, or from the ``crdt`` package."""
 
 if TYPE_CHECKING:
-    from clusters import codes
+    from clusters.runtime import codes
 
     Code = codes.Code | ForeignCode
 else:
