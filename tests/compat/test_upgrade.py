@@ -13,14 +13,12 @@ from tests.compat.surface import static_surface
 from tests.integration.advised_clusterset import commands_in
 
 pytestmark = pytest.mark.extended
-UNCONFIRMED = 3
-"""The exit status of a decision while east, the only peer that west lists, is down."""
 
 
-def decide(agents, line, status=0):
+def decide(agents, line):
     operator = str(agents.directory / "operator")
     options = "--agent", agents.address("west"), "--operator", operator
-    assert main([*line.split(), *options]) == status
+    assert main([*line.split(), *options]) == 0
 
 
 def unsigned(agents, name):
@@ -79,9 +77,8 @@ def test_unsigned_decisions_stay_local_until_they_are_signed(restored, tmp_path,
         commands = unsigned(agents, "west")
         assert commands == {line.removesuffix(" --yes") for line in DECISIONS}
 
-        decide(agents, "undrain east")
-        for line in DECISIONS[1:]:
-            decide(agents, line, UNCONFIRMED)
+        for line in ("undrain east", *DECISIONS[1:]):
+            decide(agents, line)
         assert "no longer drained" in capsys.readouterr().out
         assert unsigned(agents, "west") == set()
         eventually(lambda: agents.written("west").get("10.1.0.1"))
@@ -107,8 +104,7 @@ def test_the_advised_commands_replicate_unsigned_decisions_and_keep_their_effect
         assert main(*commands_in(cures, "pki", **values)) == 0
         for words in commands_in(cures, "drain|forget|stale|weight", **values):
             confirmation = ["--yes"] if words[0] == "forget" else []
-            status = 0 if words[0] == "drain" else UNCONFIRMED
-            assert main([*words, *west, *confirmation]) == status
+            assert main([*words, *west, *confirmation]) == 0
         eventually(lambda: len(agents.get("north", "history")["items"]) == len(DECISIONS))
         assert unsigned(agents, "west") == set()
         assert_restored(agents, written)

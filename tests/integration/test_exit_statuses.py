@@ -1,5 +1,6 @@
 """A command exits with 0 if its answer is complete and good, 1 if bad, and 3 if incomplete."""
 
+import json
 from contextlib import asynccontextmanager
 
 import pytest
@@ -92,6 +93,13 @@ async def test_a_decision_at_an_agent_without_links_applies_but_is_incomplete(cl
         done = await agents.command(*command.split(), at="east")
         assert (done.status, "no other cluster has confirmed" in done.err) == (3, True)
         assert agents["east"].views.operations.decisions()
+
+
+@in_virtual_time
+async def test_a_decision_is_confirmed_by_a_linked_cluster_that_is_not_listed(clusterset):
+    async with clusterset(("east", "west", "south"), hub="east") as agents:
+        done = await agents.command("weight", "west", "50", "-o", "json", at="east")
+        assert (done.status, json.loads(done.out)["told"]) == (0, ["south", "west"])
 
 
 @in_virtual_time
