@@ -62,7 +62,7 @@ class _Notifications:
     def __init__(self):
         self.changed = asyncio.Event()
 
-    async def wait(self, seconds):
+    async def wait(self, seconds, _shortest_poll):
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds if seconds < 1 else None):  # No periodic scans.
                 await self.changed.wait()
