@@ -34,8 +34,9 @@ _CONNECT_SECONDS = 3.0
 _RESPONSE_SECONDS = 30.0
 _LINE_LIMIT = 1 << 20
 LONGEST_ANSWER = 1 << 26
-_OFFERS_PER_PAGE = 1000
-"""A row of ``/v1/services`` has one offer for each cluster that exports the service."""
+_LARGEST_PAGE = 4096
+_TOO_LARGE = "too large for a peer link"
+"""Part of the other agent's error, which has no code of its own."""
 _MOST_SERVICES = 200_000
 """Maximum response size in bytes. Snapshots are exempt, as they grow with the clusterset."""
 _REFUSED = (401, 403)
@@ -238,14 +239,22 @@ class AgentClient:
 
     def _services_in_pages(self) -> list[Json]:
         """Ask another cluster for its services, in pages that fit into a peer link's frames."""
-        most = max(1, _OFFERS_PER_PAGE // max(1, len(self.items("clusters"))))
         rows: dict[tuple[str, str], Json] = {}
-        for first in range(0, _MOST_SERVICES, most):
-            page = self.items(f"services?first={first}&most={most}")
+        first = 0
+        most = _LARGEST_PAGE
+        while first < _MOST_SERVICES:
+            try:
+                page = self.items(f"services?first={first}&most={most}")
+            except UnreachableError as error:
+                if most == 1 or _TOO_LARGE not in error.message:
+                    raise
+                most //= 2
+                continue
             # A service that is created meanwhile moves another one into two pages.
             rows |= {(str(row.get("namespace")), str(row.get("service"))): row for row in page}
             if len(page) < most:
                 return list(rows.values())
+            first += most
         raise self._invalid_response("too many services")
 
     def _items_of(self, document: Json) -> list[Json]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from itertools import groupby
@@ -10,6 +11,7 @@ from typing import Annotated
 import typer
 
 from replicator.console.caveats import silent_clusters
+from replicator.console.json_text import json_parts
 from replicator.console.output import (
     DEFAULT_ADDRESS,
     AgentOption,
@@ -59,7 +61,8 @@ def export(
     if parts[2:]:
         items = _only_port(list(items), parts[2])
     if reader is Reader.PROMETHEUS:
-        emit(prometheus(items))  # A failure leaves invalid JSON, which Prometheus ignores.
+        # Only the text is kept. Printing it at once would let a slow reader stall the agent's list.
+        sys.stdout.writelines([*json_parts(prometheus(items)), "\n"])
         return
     local = client.status()["agent"]["cluster"]
     if service is not None:

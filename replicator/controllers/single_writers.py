@@ -91,7 +91,7 @@ class SingleWriters:
             return inputs, []
         seen = self._sighting(inputs, claims, now)
         succession = self._successions.get(clients)
-        if succession is None or (succession.writer and not _permits(inputs, succession.writer)):
+        if succession is None or self._has_ended(succession, view, inputs, seen):
             succession = Succession(basis)
         succession.basis = basis
         if view.current and not succession.has_begun:
@@ -104,6 +104,8 @@ class SingleWriters:
             return inputs, []
         self._store(clients, succession)
         view.writer_review_at = min(view.writer_review_at, succession.review_at)
+        if self._has_left(view, succession.writer, seen):
+            view.writer_review_at = min(view.writer_review_at, succession.retires_at)
         # Clients cannot leave a local pod that Kubernetes lists, and a second cluster is no help.
         is_stuck = output is Output.GLOBAL and bool(service and service.selects)
         is_stuck = is_stuck and inputs.local in seen.ready
@@ -119,10 +121,29 @@ class SingleWriters:
             writer = writer._replace(conflict=conflict)
         return _with_writer(inputs, writer, is_stuck=is_stuck), warnings
 
+    def _has_ended(
+        self, succession: Succession, view: ServiceView, inputs: Inputs, seen: Sighting
+    ) -> bool:
+        """Whether the writer can never serve these clients again."""
+        if succession.writer and not _permits(inputs, succession.writer):
+            return True
+        is_overdue = self._monotonic() >= succession.retires_at
+        return is_overdue and self._has_left(view, succession.writer, seen)
+
+    def _has_left(self, view: ServiceView, writer: str, seen: Sighting) -> bool:
+        """Whether the writer's cluster has deleted its Service, or has been forgotten."""
+        if not writer or not view.current or writer in seen.ready | seen.unknown | seen.named:
+            return False
+        if writer == view.cluster:
+            return view.local.export is None
+        return self._inventory.exports_of(view).get(writer) is None
+
     def _store(self, clients: Clients, succession: Succession | None) -> None:
         if succession is None:
             if self._successions.pop(clients, None) is not None:
-                self.saved = {other: self.saved[other] for other in self._successions}
+                saved = dict(self.saved)
+                del saved[clients]
+                self.saved = saved
             return
         self._successions[clients] = succession
         if self.saved.get(clients) != succession.saved:

@@ -8,6 +8,7 @@
    within a minute.
 4. They never move to a *replica*: a cluster that was Ready beside the writer at the first route, or
    for five minutes. They move to a *deposed* writer that is still Ready only after a minute.
+   All that is forgotten five minutes after the writer's cluster has stopped exporting the service.
 5. An annotation that names a cluster overrides all that. Without one, two Ready clusters that last
    are a fault.
 
@@ -125,6 +126,11 @@ class Succession:
         """Whether any cluster has been seen Ready."""
         return bool(self.writer or self.replicas)
 
+    @property
+    def retires_at(self) -> float:
+        """When a lost writer counts as retired, if its cluster no longer exports the service."""
+        return inf if self._lost_since is None else self._lost_since + SETTLED_SECONDS
+
     def begin(self, seen: Sighting, in_use: Collection[str]) -> None:
         """Continue with the cluster that clients use, and do not guess among several."""
         self.writer = min(in_use) if len(in_use) == 1 else ""
@@ -187,7 +193,11 @@ class Succession:
         if not is_undone:
             self.deposed |= seen.ready & {self.writer}
         was_ready_beforehand = successor in self._changing_since and successor not in self.replicas
-        is_doubtful = was_ready_beforehand and self.writer not in seen.ready
+        # A pod that turned Ready around the start of a silence has probably been elected.
+        ready_for = now - self._changing_since.get(successor, now)
+        is_only_silent = self.writer in seen.silent - seen.failing
+        predates_silence = is_only_silent and ready_for >= SILENT_SECONDS + _RIVALRY_SECONDS
+        is_doubtful = was_ready_beforehand and (self.writer not in seen.ready or predates_silence)
         self._former = self.writer
         self._former_until = now + RETURN_SECONDS if is_doubtful else -inf
         self.writer = successor

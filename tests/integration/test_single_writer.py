@@ -306,3 +306,26 @@ async def test_reports_name_the_writer_and_a_lasting_second_one(tmp_path, capsys
         await db.agents.clock.sleep(10)
         status, text = await run("doctor")
         assert (status, f"set the annotation {WRITER} to west" in text) == (1, True), text
+
+
+@in_virtual_time
+async def test_clients_return_from_a_young_replica_once_the_writers_agent_is_heard(tmp_path):
+    async with database(tmp_path) as (db, _):
+        db.set("west", "ready")
+        await db.agents.clock.sleep(60)
+        db.agents.cut_links("east")
+        await db.agents.clock.sleep(20)
+        await db.heal("east")
+        await db.agents.clock.sleep(30)
+        assert db.in_use() == EAST
+
+
+@in_virtual_time
+async def test_a_forgotten_writer_gives_way_to_the_only_other_primary(tmp_path):
+    async with database(tmp_path, west="ready") as (db, _):
+        await db.agents.kill("east")
+        await db.agents.decide("fjord", "member", "east", "forgotten")
+        await db.agents.clock.sleep(200)
+        assert db.in_use() == NOBODY
+        await db.agents.clock.sleep(110)
+        assert db.in_use() == WEST

@@ -4,10 +4,13 @@ import asyncio
 from contextlib import AsyncExitStack
 
 import aiohttp
+import orjson
 import pytest
 
 from replicator.api.client import AgentClient
 from replicator.api.discovery import DiscoveryServer
+from replicator.api.queries import refused
+from replicator.errors import UnreachableError
 from replicator.protocol.codec import ANSWER_LIMIT
 from tests.replicator.api.conftest import LOOPBACK
 from tests.support.fake_views import item
@@ -96,14 +99,15 @@ async def test_the_services_of_another_cluster_arrive_in_pages_that_fit_a_link(o
         {"namespace": "n" * 63, "service": f"{number:063}", "clusters": offers}
         for number in range(3000)
     ]
-    sizes, ask = [], views.ask
+    ask = views.ask
 
-    async def measured(cluster, path):
+    async def over_a_link(cluster, path):
         status, body = await ask(cluster, path)
-        sizes.append(len(body))
+        if len(body) > ANSWER_LIMIT:
+            return refused(UnreachableError("the response is too large for a peer link"))
         return status, body
 
-    views.ask = measured
+    views.ask = over_a_link
     client = AgentClient(operator.address, at="mesa")
     assert await asyncio.to_thread(client.items, "services") == views.service_rows
-    assert max(sizes) < ANSWER_LIMIT < sum(sizes)
+    assert len(orjson.dumps(views.service_rows)) > ANSWER_LIMIT
