@@ -329,8 +329,6 @@ def _of_routing(status: Status, others: list[Finding]) -> Iterator[Finding]:
         facts = Facts(harm=Harm.FAILING, services=Sample.of(warning["services"]))
         if warning["reason"] in _OVERLAP_WARNINGS:
             yield Symptom("addresses_overlap", message, facts=facts._replace(harm=Harm.AT_RISK))
-        elif warning["reason"] == "SomeClientsHaveNoEndpoints":
-            yield Symptom("clients_without_endpoints", message, facts=facts)
         else:
             code = _FAULTY_WARNINGS.get(warning["reason"], "service_warning")
             yield Finding(code, message, services=facts.services.names)

@@ -9,6 +9,7 @@ import pytest
 from replicator.checkpoint import keeper
 from replicator.checkpoint.document import Checkpoint, decode
 from replicator.diagnosis.entries import entries_of
+from replicator.diagnosis.findings import with_findings
 from replicator.diagnosis.reports import diagnosis_of, examine
 from testbed.virtual.object_store import clone
 from testbed.world.clusterset import HOME
@@ -56,7 +57,7 @@ async def test_failover_avoids_a_cluster_without_a_route_unless_the_policy_wants
     assert world.goes_to("web") == expected, "the fallback endpoints differ"
     await world.clock.sleep(2)
     assert world.goes_to("web") == expected
-    reports = {HOME: diagnosis_of(world[HOME].views.status())}
+    reports = {HOME: diagnosis_of(with_findings(world[HOME].views.status()))}
     entries = entries_of(reports, examine(reports), world.clock.wall_ns())
     assert any("shop/web" in str(one) and "c1" in one.clusters for one in entries) == (
         "c1" in expected

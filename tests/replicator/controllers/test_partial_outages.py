@@ -216,20 +216,19 @@ def dual_pod(net):
         ),
     ],
 )
-def test_family_or_port_without_an_endpoint_is_named_by_doctor_explain_and_an_event(
+def test_family_or_port_without_an_endpoint_is_named_by_status_explain_and_an_event(
     east, spec, full, named
 ):
     east.service(spec)
     east.remote["west"] = full
     east.settle()
     east.settle(5)
-    assert "clients_without_endpoints" not in findings(east)
+    assert "SomeClientsHaveNoEndpoints" not in warnings_of(east)
     east.publish(west=0)
-    assert "clients_without_endpoints" not in findings(east)
+    assert "SomeClientsHaveNoEndpoints" not in warnings_of(east)
     east.settle(3)
     text = f"Clients of {named} have no ready endpoint"
-    finding = findings(east)["clients_without_endpoints"]
-    assert (text in finding.message, finding.exit_status) == (True, 1)
+    assert text in warnings_of(east)["SomeClientsHaveNoEndpoints"]
     assert text in dict(east.events)["SomeClientsHaveNoEndpoints"]
     assert any(text in one for one in ServiceRoutes(report_of(east), CART).warnings())
 
@@ -242,10 +241,14 @@ def test_family_that_only_local_pods_serve_is_a_warning_beforehand(east):
     east.store.put(six)
     east.settle()
     east.settle(3)
-    (finding,) = findings(east).values()
-    assert ("IPv6 cannot fail over" in finding.message, finding.exit_status) == (True, 0)
+    assert "IPv6 cannot fail over" in warnings_of(east)["SomeClientsCannotFailOver"]
     east.remote["west"] = dual_pod(2)
-    assert findings(east) == {}
+    assert warnings_of(east) == {}
+
+
+def warnings_of(region):
+    """Return the routing warnings of the status. ``doctor`` shows the trace of each instead."""
+    return {row["reason"]: row["message"] for row in report_of(region).status()["warnings"]}
 
 
 def test_families_of_a_headless_service_cause_no_warning(east):
