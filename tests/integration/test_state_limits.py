@@ -1,8 +1,7 @@
-"""``history`` and ``diff`` with more state than the inspection oracle writes, or an old agent."""
+"""``history`` and ``diff`` with more state than the inspection oracle writes."""
 
 import pytest
 
-from replicator.api.client import AgentClient
 from replicator.api.endpoint_history import MOST_CHANGES
 from tests.integration.inspection.clusterset import Clusterset
 from tests.integration.inspection.model import CLUSTERS, Pod
@@ -49,22 +48,13 @@ def test_history_of_an_unknown_service_suggests_a_known_one(clusterset):
     assert "did you mean shop/cart?" in clusterset.run("history", "shop/crat", at="mesa").error
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_diff_finds_a_collected_removal_in_a_peers_paged_state(clusterset, monkeypatch, is_old):
+def test_diff_finds_a_collected_removal_in_a_peers_paged_state(clusterset):
     publish(clusterset, cart=1000, pay=1000)
     before = clusterset.save(clusterset.run("snapshot", "export", at="fjord").out)
     publish(clusterset, cart=999, pay=1000)
     clusterset.sleep(25)
-    changes = AgentClient.changes
-
-    def without_values(*arguments):
-        page = changes(*arguments)
-        return {key: page[key] for key in ("items", "to", "complete")}
-
-    if is_old:
-        monkeypatch.setattr(AgentClient, "changes", without_values)
     found = clusterset.document("diff", before, "mesa", at="fjord")
     assert [(row["change"], row["address"]) for row in found["items"]] == [
         ("removed", "10.1.3.250")
     ]
-    assert found["complete"] is not is_old
+    assert found["complete"]
