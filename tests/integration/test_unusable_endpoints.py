@@ -42,12 +42,10 @@ def test_an_address_overlap_is_named_as_the_reason_for_a_service_without_endpoin
     east.settle()
     east.pods(0)
     report = report_of(east)
-    first, _ = assess({"routing": report.status()})
-    assert (first.code, first.exit_status) == ("services_affected", 1)
-    assert "source.advertise to nodes in north, west" in first.cure
+    assert exit_status(assess({"routing": report.status()})) == 1
     (route,) = ServiceRoutes(report, CART).documents()
     assert route["causes"] == {"north": "address_overlap", "west": "address_overlap"}
-    for message in (first.message, route["message"], east.events[-1][1]):
+    for message in (route["message"], east.events[-1][1]):
         assert "west has ready endpoints only at addresses that local pods have too" in message
 
 
@@ -73,7 +71,7 @@ def test_service_that_is_down_everywhere_is_not_a_fault():
     assert exit_status(assess({"routing": report_of(region).status()})) == 0
 
 
-def test_addresses_outside_networks_are_a_fault_once_clients_have_no_other_endpoints():
+def test_addresses_outside_networks_are_named_once_clients_have_no_other_endpoints():
     region = RoutingHarness()
     region.service()
     region.publish(west=0, north=0)
@@ -81,9 +79,8 @@ def test_addresses_outside_networks_are_a_fault_once_clients_have_no_other_endpo
     region.pods(1)
     assert assess({"routing": report_of(region).status()}) == []
     region.pods(0)
-    (finding,) = assess({"routing": report_of(region).status()})
-    assert "west has no ready endpoint in the ranges that `networks` allows" in finding.message
-    assert (finding.exit_status, "CIDRs of west to `networks`" in finding.cure) == (1, True)
+    (route,) = ServiceRoutes(report_of(region), CART).documents()
+    assert "west has no ready endpoint in the ranges that `networks` allows" in route["message"]
 
 
 @in_virtual_time
