@@ -7,6 +7,7 @@ from functools import wraps
 from pkgutil import resolve_name
 
 from clusters.model import ServiceKey
+from replicator.probing.saved_state import PathState
 
 _HOLDERS = (
     *("key", "service", "kind", "scope", "target", "view", "manifest"),
@@ -27,6 +28,8 @@ def concerns(value, service, depth=6):
         return value.partition("-")[0] == service
     if isinstance(value, Mapping) and "metadata" in value:
         return concerns(value["metadata"].get("name"), service)
+    if isinstance(value, PathState):
+        return any(concerns(scope.service, service) for scope in value.verdicts)
     parts = [getattr(value, name) for name in _HOLDERS if hasattr(value, name)]
     if not parts and isinstance(value, Mapping | tuple | list):
         parts = value.values() if isinstance(value, Mapping) else value
