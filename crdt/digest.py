@@ -81,11 +81,6 @@ _Node = bytes | _Branch
 _EMPTY = blake2b(b"\x00", digest_size=ROOT_SIZE).digest()
 
 
-def _nibble(key: bytes, depth: int) -> int:
-    byte = key[depth >> 1]
-    return byte & 15 if depth & 1 else byte >> 4
-
-
 def _build(records: bytes, depth: int, owner: object) -> _Node:
     """Build the subtree for sorted ``records`` at ``depth``."""
     count = len(records) // RECORD_SIZE

@@ -1,4 +1,4 @@
-"""What the journal records about a source directory. Paths are relative to its root."""
+"""The journal's record of a source directory. Paths are relative to its root."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from clusters.names import Reference
 
 
 class FileRecord(NamedTuple):
-    """What one file defined."""
+    """The objects that one file defined."""
 
     services: Mapping[Reference, ServiceKey]
     """The service of each of its objects."""
@@ -31,7 +31,7 @@ class SourceRecord:
 
 @dataclass(frozen=True, slots=True)
 class FormerRun:
-    """What a starting agent finds in its journal."""
+    """The source's state as the previous run left it in the journal."""
 
     uid: str = ""
     record: SourceRecord = field(default_factory=SourceRecord)

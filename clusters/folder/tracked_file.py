@@ -1,4 +1,4 @@
-"""What a :class:`~clusters.folder.source.Folder` knows about one of its files."""
+"""The state of one file in a :class:`~clusters.folder.source.Folder`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class TrackedFile:
     """Whether it is a dangling link, or in a directory that is vacant or cannot be listed."""
     is_stray: bool = False
     inherited: dict[Reference, ServiceKey] = field(default_factory=dict)
-    """What the journal says that it defined, until it is valid."""
+    """Its objects according to the journal. They are kept until the file is valid."""
     seen: Signature | None = None
     """The most recently observed signature, first seen at ``since``."""
     since: float = 0.0

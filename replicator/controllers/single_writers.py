@@ -207,10 +207,10 @@ class SingleWriters:
 
 
 def _claim_of(export: ExportedService | None) -> str | None:
-    for name, claim in export.properties if export else ():
-        if name == WRITER_PROPERTY and isinstance(claim, str):
-            return claim
-    return None
+    if export is None:
+        return None
+    claim = dict(export.properties).get(WRITER_PROPERTY)
+    return claim if isinstance(claim, str) else None
 
 
 def _permits(inputs: Inputs, cluster: str) -> bool:

@@ -49,6 +49,8 @@ def west(condition=None, delay=None, *, default=IMPORT_DEFAULT, port=HTTP, east=
         (condition_with(drained=True, close_after=5), "never", Stay.EXEMPT),
         (condition_with(weight=0), "0s", Closing(0)),
         (condition_with(weight=0, close_after=5), None, Stay.NO_DELAY),
+        (condition_with(outdated=True), "30s", Stay.STALE),
+        (condition_with(outdated=True, drained=True, close_after=5), None, Closing(5)),
         (condition_with(stale=True), "30s", Stay.STALE),
         (condition_with(stale=True, drained=True, close_after=5), None, Stay.STALE),
     ],
