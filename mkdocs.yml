@@ -128,6 +128,5 @@ nav:
       - results/envoy.md
       - results/benchmarks.md
       - results/benchmarks-kubernetes.md
-      - results/memory.md
       - results/release-check.md
       - results/conformance.md

@@ -3,6 +3,16 @@
 All systems run at once with the same network delays. They take short turns receiving changes, so
 background load affects them equally. Latency is measured externally, from just before a change in
 one region until a watch in another reports it.
+
+A change is a renamed manifest on tmpfs, or for etcd a put of a few bytes through the HTTP gateway,
+with mutual TLS and the leader in us-east-1. At 20 changes/s, each service is overwritten every 250
+ms, so a longer stall delivers only the newer state. The latency of such a superseded change lasts
+until its successor arrives.
+
+Added latency is mostly the journal commit and CPU time, and at 20 changes/s also the wait for two
+shared cores. The rate of an idle period is subtracted from bytes and packets. Rarer traffic, such
+as the links' MTU tests, counts for the turn in which it occurs, so the figures at 1 change/s vary
+most.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The importing agent probes a simulated pod network. When the exporting region goes dark, only its
 pods stop answering. Its agent keeps sending the rollout, which is the harder case for the importer.
+
+In the first failover, five small services lose their local pods, one after another, and the longest
+time counts. Each failover ends when the importing cluster's slices have changed.
+``REPLICATOR_BENCH_BASELINE`` names a checkout of another release, which is measured in turn.
 """
 
 from __future__ import annotations

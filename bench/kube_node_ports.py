@@ -2,6 +2,14 @@
 
 The benchmark writes the slices that the EndpointSlice controller would write. The other cluster has
 no global Services, so its agent stores the endpoints and writes nothing.
+
+Publishing lasts from the first companion, and includes the 1.5 s that the agent waits for
+kube-proxy. The baseline creates the same companions with the agent's service account, 16 at a time.
+Their slices exist in advance, so neither time includes the EndpointSlice controller. The times are
+medians.
+
+A changed pod becomes unready or ready in the slices of both its Service and the companion. Its node
+has other ready pods, so nothing is replicated. The agent's idle CPU use is subtracted.
 """
 
 from __future__ import annotations

@@ -3,6 +3,11 @@
 The leader is killed while a global Service loses its local pods. The standby's CPU time counts
 until it has turned the remote pods on. It then lists everything twice more, and follows changes.
 ``REPLICATOR_BENCH_BASELINE`` names a checkout of another release, which is measured in turn.
+
+The other Services are in 150 namespaces, each with two ports, an EndpointSlice and an Endpoints
+object. The namespace filter includes only the namespace of the global Services. The agents have
+in-cluster credentials and no probes. A periodic relist skips unchanged objects; a full one, as
+after an expired or idle watch, does not.
 """
 
 from __future__ import annotations

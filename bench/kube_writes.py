@@ -5,6 +5,10 @@
 The bare client runs while the importing agent is stopped. It uses the agent's service account,
 repeats the agent's one write per service, 16 at a time, and has nothing to watch or plan. For a
 failover it also makes the writes that cause it.
+
+A mass failover lasts until the last service has ready remote endpoints. During the initial sync,
+other services change up to 20 times per second; their "live" latency excludes the network delay.
+Each run has fresh clusters.
 """
 
 from __future__ import annotations
@@ -249,7 +253,9 @@ def measure(plan: Mapping[int, int] = WRITE_RUNS) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("services", type=int, nargs="*", default=WRITE_RUNS)
     parser.add_argument("--runs", type=int, default=3, help="runs per size (default: 3)")
     arguments = parser.parse_args()

@@ -1,4 +1,16 @@
-"""The outage benchmark's comparison of kube-proxy with Envoy, under one HTTP client."""
+"""The outage benchmark's comparison of kube-proxy with Envoy, under one HTTP client.
+
+The client is aiohttp, and requests count if they begin during the fault. Replicator's path is a
+global Service with ``affinity: none``. Envoy runs beside the client at the same time, with two
+workers, least-request balancing and keep-alive connections. Its list of pods is fixed because a
+dark cluster's API server cannot withdraw its endpoints. Node agents have runs of their own, because
+they would also close Envoy's dead connections.
+
+The example's Envoy is a separate process, also with two workers. It runs
+``examples/xds/envoy-ads.yaml``, with only the addresses and the Service's name changed. It repeats
+a request whose connection fails, but loses those that it has sent on an open connection to the dark
+region.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""The outage benchmark's runs with finite servers, where turning off a healthy pod has a cost."""
+"""The outage benchmark's runs with finite servers, where turning off a healthy pod has a cost.
+
+Goodput counts from the start of the fault. In the worst 10 s, its target may instead be what
+clients would get without any failover. Both limits are estimates from the servers' accept rate, so
+a run can exceed them slightly. An endpoint counts as turned off if its EndpointSlice stops listing
+it as ready at any time. ``doctor`` runs once, before the fault ends.
+
+The client connects to two Services with ``affinity: none`` in turn. One has a selector, and the
+other a ``backend``. Each has 2 pods per cluster, and no other exported Service has any. A pod has a
+backlog of 8. A probe that waits there takes a place, but no time to serve.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,22 @@
-"""The scenarios of the outage benchmark, and their targets."""
+"""The scenarios of the outage benchmark, and their targets.
+
+The client's cluster and the failing region have two nodes in two zones; the cluster in iptables
+mode has one. The chart also has a NodePort for peers and an xDS listener. A connection counts at
+the time it began. The plot covers the three Services that use remote clusters. A failover is
+counted when a cluster answers none of 60 consecutive requests, or a zone none of 130. Each run is
+watched at least until its target time, and for 5 s after the last failure.
+
+At 200 services, both remote clusters publish 2,000 endpoints on 60 invented nodes in three zones,
+all in use; at 1,000 services, they publish 10,000. One listener per cluster answers for all
+addresses. The client opens 200 connections a second to the affected Services in turn. The rows for
+nodes and zones end with the last failed connection or with the last slice that lists a dead
+endpoint as ready, whichever is later. After a verdict on a zone, the writes saturate the shared
+cores, so that row has no time limit.
+
+The comparison with bare writes leaves more of the cores to the client's cluster. The client opens
+50 connections a second, only its own kube-proxy runs, and the remote clusters write no fallback
+endpoints.
+"""
 
 from __future__ import annotations
 

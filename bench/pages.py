@@ -11,6 +11,7 @@ from pathlib import Path
 
 from . import outage_report, render, report
 from .fleet import report as fleet_report
+from .interfaces import report as interfaces_report
 from .results import RECORDED, Results
 
 DOCS = Path(__file__).parents[1] / "docs" / "results"
@@ -28,6 +29,12 @@ def add_options(parser: argparse.ArgumentParser, default: str) -> None:
     add("--docs", dest="out", action="store_const", const=RECORDED, help="update the manual")
 
 
+def _is_shown(cell: render.Cell) -> bool:
+    if cell.table in _DIAGNOSTIC or cell.column.startswith(_EARLIER_RELEASE):
+        return False
+    return cell.table != interfaces_report.TABLE or cell.row in interfaces_report.MAIN_ROWS
+
+
 def files() -> dict[Path, str]:
     """Return the pages and plots as the recorded results require them."""
     parts, outages, fleets = (
@@ -35,8 +42,7 @@ def files() -> dict[Path, str]:
     )
     cells = [*report.cells(parts), *outage_report.cells(outages), *fleet_report.cells(fleets)]
     cells += outage_report.cells_of_tests(Results(RECORDED, outage_report.FROM_TESTS).runs)
-    current = (cell for cell in cells if not cell.column.startswith(_EARLIER_RELEASE))
-    tables = render.tables(cell for cell in current if cell.table not in _DIAGNOSTIC)
+    tables = render.tables(filter(_is_shown, cells))
     pages = {path: path.read_text(encoding="utf-8") for path in DOCS.glob("*.md")}
     marked = {found[2] for page in pages.values() for found in _TABLE.finditer(page)}
     if unmatched := marked ^ tables.keys():

@@ -1,4 +1,18 @@
-"""Measures the CPU, memory and responsiveness of an empty agent that joins ten clusters."""
+"""Measures the CPU, memory and responsiveness of an empty agent that joins ten clusters.
+
+Ten scripted peers replay signed snapshots over mutual TLS on loopback. Every cluster exports the
+same Services, whose endpoints have a zone, a node and a pod name. Heartbeats are due every 2 s and
+probes every 0.5 s. With xDS, one stream subscribes to every Service. With EndpointSlices, every
+Service is global.
+
+CPU time covers all threads, from process start until the endpoints are verified, stored and
+delivered to the output. It includes a sampling profiler. A step is the CPU time of one event loop
+callback after startup.
+
+Peak RSS is read after the prober holds every endpoint. The prober reads new endpoints at a limited
+rate, so a large agent keeps growing after its join. The sizing guide's amount for probes comes from
+``bench.fleet``.
+"""
 
 from __future__ import annotations
 

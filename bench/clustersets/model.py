@@ -1,6 +1,10 @@
 """Measures whole agents in virtual time, with modelled API servers.
 
 In the failovers, the CPU time of the clients' agent passes on the clock, once or four times.
+
+The measured cluster lacks the pods of every second Service, and the region that serves those goes
+dark. Links have no TLS, and the agent's CPU time includes its modelled API server. The cost of a
+change is the median of three periods, less the idle cost.
 """
 
 from __future__ import annotations

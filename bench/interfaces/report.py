@@ -13,6 +13,10 @@ _COMPARED = "3,000 services"
 _FILE_COMMANDS = ("`encode`, JSON", "`plan`", "`diff`", "`snapshot merge`")
 _HALF_THE_CPU = {FIRST_SYNC, "`/v1/routed`", *_FILE_COMMANDS}
 _HALF_THE_MEMORY = {"`export prometheus`", "`snapshot show`", "`snapshot verify`", *_FILE_COMMANDS}
+_GROWTH_ROW = "Growth of the agent during `/v1/snapshot`"
+_AGENT_WORK = {"Exporter's first start", "Importer's restart", "`/prometheus`", _GROWTH_ROW}
+MAIN_ROWS = {"`status`", "`doctor`", *_AGENT_WORK, *_HALF_THE_CPU, *_HALF_THE_MEMORY}
+"""The rows that the manual shows. They include every row that has a target."""
 _HALF = 0.5
 _MOST_GROWTH = 0.1
 _NOISE_SECONDS = 0.2
@@ -31,8 +35,8 @@ def cells(run: Run) -> Iterator[Cell]:
                 yield Cell(TABLE, row, _shown(cost), [run], column=size)
         if (during := costs["`/v1/snapshot`"]) is not None:
             growth = during[1] / costs[GROWTH][1] - 1
-            row = "Growth of the agent during `/v1/snapshot`"
-            yield Cell(TABLE, row, f"{growth:.0%}", [run], "10%", growth <= _MOST_GROWTH, size)
+            is_met = growth <= _MOST_GROWTH
+            yield Cell(TABLE, _GROWTH_ROW, f"{growth:.0%}", [run], "10%", is_met, size)
     for size, costs in run.get("baseline", {}).items():
         for row, cost in costs.items():
             if row == GROWTH:

@@ -2,6 +2,8 @@
 
 ``east`` exports the services from a directory, and ``west`` imports them into one. Commands and
 requests go to ``west``. Probes are off, because the addresses are invented.
+
+A command may use 1.5 GB of address space.
 """
 
 from __future__ import annotations

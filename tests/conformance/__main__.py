@@ -4,6 +4,20 @@ By default it starts control planes without kubelets, and runs the specs that ex
 pods. ``--nodes`` (root) starts complete clusters and ``--kubeconfig`` uses existing ones; both run
 all specs. The agents are local processes with the RBAC of ``testbed/kube/rbac.yaml``, or with
 ``--chart`` (root) pods that the chart installs.
+
+The default mode has the requirements of ``make e2e``. ``--nodes`` needs Go, iproute2, nftables,
+debootstrap and apt-get, and ``--chart`` also buildah and kubectl. The suite allows a command in a
+pod four seconds, and a ServiceImport 20 s to get its IP, so specs can fail on an overloaded
+machine.
+
+With ``--kubeconfig``, the first context exports, and missing CRDs and the agents' service account
+are created. Those clusters need:
+
+- pod-to-pod connectivity between clusters, without masquerading;
+- kube-proxy or an equivalent;
+- CoreDNS with ``multicluster clusterset.local`` in its ``kubernetes`` plugin;
+- access to the images ``alpine/socat:1.7.4.4`` and ``nicolaka/netshoot:v0.15``;
+- a token or client certificate in the kubeconfig.
 """
 
 from __future__ import annotations

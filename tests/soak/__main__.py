@@ -3,6 +3,14 @@
 Only the last region's agent is ever killed, so the others show the usage of one process over the
 whole run. Prometheus, xDS clients and ``doctor`` read from all of them. At the end, the first agent
 fails over, and so does a fresh one in its place. Exits with 0 if all limits are met, otherwise 1.
+
+The limits cover each fault and failover, and the growth of memory (``RssAnon`` plus swap), file
+descriptors, tasks and the journal. A rate is the least-squares slope of samples that are 5 s apart,
+after a warm-up of up to ten minutes. The metrics must name a service without a ready pod. A
+failover ends when the agent's slices list exactly the live pods as ready.
+
+The run needs two otherwise idle cores: on a busy machine, changes arrive late and count as lost or
+resurrected. Prometheus comes from APT. The report is ``build/soak/soak.html``.
 """
 
 from __future__ import annotations
@@ -191,7 +199,11 @@ def _announce(line: str) -> None:
 
 
 def main(words: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.soak",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
     parser.add_argument("--minutes", type=float, default=60.0, help="duration of the run")
     parser.add_argument("--seed", type=int, default=0, help="random seed of the faults")
     parser.add_argument("--report", type=Path, default=Path("build/soak"), help="output directory")
