@@ -2,6 +2,10 @@
 
 ``python -m bench.kit`` prints the tables of docs/crdt-kit/detection.md. The cost is the CPU time of
 a default check of a correct type.
+
+A violation of batch counts for the state machine too. The three common mistakes that it misses
+break the law pure or round trip, which it does not check. The client-server bugs were written
+before the kit supported a server, and share one protocol.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 :func:`tracked` returns a description whose functions record each state that they create. A
 :func:`scope` releases the states that were created inside it, so the laws need not say when they
 have finished with each one. No state may be used after the end of its scope.
+
+A state that a function changes and returns counts once. An equal integer, string, path or UUID is
+the same state; other states are compared by identity. If ``release`` raises an exception and every
+law held, the check raises ``RuntimeError``.
 """
 
 from __future__ import annotations

@@ -7,6 +7,9 @@ replica. A message arrives only if both bounds permit it, and a view is judged o
 
 Messages keep to ``delivery`` and ``duplicates``: without duplicates, none reaches a replica that
 may have it from a merge.
+
+Paths are mixed in FIFO order if a state cannot tell which of two messages it has, as in a plain
+counter. The summary says so.
 """
 
 from __future__ import annotations

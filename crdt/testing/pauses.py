@@ -2,6 +2,9 @@
 
 A tick may be a second or a nanosecond, so the pauses span 18 orders of magnitude. These schedules
 have a random generator of their own, so the other schedules of a search do not depend on them.
+
+With ``pauses`` unset, they run only if the check has passed so far and has at least 50
+``examples``, and stop at the first violation.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A view may hide what serialization lost, such as tombstones, buffered messages or a counter of IDs.
 A stepwise check therefore lets each restored replica carry on beside the original.
+
+A type may make its own random tags. Two copies of a state then differ after the same operation, so
+only their views are compared from there on, and the summary says so.
 """
 
 from __future__ import annotations

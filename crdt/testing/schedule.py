@@ -3,6 +3,11 @@
 Every schedule is valid, because inapplicable events, such as a delivery before any send, are
 skipped. Loss, delay, reordering and duplication need no events of their own: they result from
 delivering a message never, late or twice.
+
+A printed schedule needs the imports of its arguments, and a lambda cannot be replayed.
+``Deliver(message=0)`` delivers a report's ``m0``, and ``Receive(operation=0)`` its ``op0``. The
+laws mixed paths and batch replay only schedules with ``mixed=True``, where a ``Pull`` is a complete
+transfer unless it is delayed.
 """
 
 from __future__ import annotations

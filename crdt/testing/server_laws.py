@@ -2,6 +2,11 @@
 
 A client cannot know how the server will order its operations, and either side may refuse a message
 until it has caught up. Before the final sync, no view is therefore known to be wrong.
+
+``Did.seen`` may list an operation too early if the server records a refusal, accepts part of a push
+or has its own ``copy`` or ``release``. The meaning is not checked in a run in which a client
+forgets a pushed operation that the server's view has not shown. An interrupted transfer has only
+one client.
 """
 
 from __future__ import annotations

@@ -1,6 +1,5 @@
 """Generates the command reference from the CLI's help."""
 
-import re
 from collections import Counter
 from collections.abc import Iterator
 from itertools import chain
@@ -61,11 +60,11 @@ def _arguments(context: Context) -> list[tuple[str, str]]:
 def commands() -> str:
     root = Context(get_command(build()), info_name="replicator")
     arguments = {context: _arguments(context) for context in _leaves(root)}
-    common = {
-        row: flag[0]
+    common = [
+        row
         for row, uses in Counter(chain.from_iterable(arguments.values())).items()
-        if uses >= _COMMON and (flag := re.search(r"--[\w-]+", row[0]))
-    }
+        if uses >= _COMMON and "--" in row[0]
+    ]
     parts = [*_paragraphs(root.command.help), definitions(_arguments(root))]
     parts += [*_paragraphs(root.command.epilog), "## Common options\n", definitions(common)]
     described: dict[object, str] = {}
@@ -78,9 +77,4 @@ def commands() -> str:
         parts += [*_usage(context), *_paragraphs(command.help)]
         if own := [row for row in rows if row not in common]:
             parts.append(definitions(own))
-        if shared := [code(common[row]) for row in rows if row in common]:
-            parts.append(f"[Common options](#common-options): {', '.join(shared)}\n")
-        # Without options of its own, a command's examples add little to its usage.
-        if any(term.startswith("`-") for term, _ in own):
-            parts += _paragraphs(command.epilog)
     return "\n".join(parts)

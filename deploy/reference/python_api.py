@@ -21,6 +21,7 @@ _OPERATORS = {
     "__lt__": "ordering",
 }
 """Special methods with their standard meanings, which are only named."""
+_PLAIN_BASES = ("Generic[", "NamedTuple")
 _WIDTH = 88
 Definition = tuple[ast.stmt, str]
 """A statement and its docstring, as Markdown."""
@@ -42,14 +43,13 @@ def _definitions(body: list[ast.stmt]) -> dict[str, Definition]:
     return found
 
 
-def _parameter(name: str, annotation: ast.expr | None, default: ast.expr | None = None) -> str:
+def _parameter(name: str, default: ast.expr | None) -> str:
     """Render a parameter or a field. Of a ``field(...)``, only the default concerns a caller."""
     if isinstance(default, ast.Call) and ast.unparse(default.func) == "field":
         options = {keyword.arg: keyword.value for keyword in default.keywords}
         factory = options.get("default_factory")
         default = ast.Call(factory, [], []) if factory else options.get("default")
-    typed = f"{name}: {ast.unparse(annotation)}" if annotation else name
-    return f"{typed} = {ast.unparse(default)}" if default else typed
+    return f"{name}={ast.unparse(default)}" if default else name
 
 
 def _parameters(function: ast.FunctionDef) -> Iterator[str]:
@@ -59,29 +59,24 @@ def _parameters(function: ast.FunctionDef) -> Iterator[str]:
     defaults = dict(zip(reversed(positional), reversed(given.defaults), strict=False))
     for one in positional:
         if one.arg not in {"self", "cls"}:
-            yield _parameter(one.arg, one.annotation, defaults.get(one))
+            yield _parameter(one.arg, defaults.get(one))
     if given.vararg:
-        yield _parameter(f"*{given.vararg.arg}", given.vararg.annotation)
+        yield f"*{given.vararg.arg}"
     elif given.kwonlyargs:
         yield "*"
     for one, default in zip(given.kwonlyargs, given.kw_defaults, strict=True):
-        yield _parameter(one.arg, one.annotation, default)
+        yield _parameter(one.arg, default)
     if given.kwarg:
-        yield _parameter(f"**{given.kwarg.arg}", given.kwarg.annotation)
+        yield f"**{given.kwarg.arg}"
 
 
-def _result(function: ast.FunctionDef) -> str:
-    result = ast.unparse(function.returns) if function.returns else "None"
-    return "" if result == "None" else f" -> {result}"
-
-
-def _call(name: str, parameters: list[str], result: str = "") -> str:
+def _call(name: str, parameters: list[str]) -> str:
     """Render a signature, with a line for each parameter if it is long."""
-    line = f"{name}({', '.join(parameters)}){result}"
+    line = f"{name}({', '.join(parameters)})"
     if len(line) <= _WIDTH:
         return f"`{line}`"
     lines = "".join(f"    {parameter},\n" for parameter in parameters)
-    return f"```text\n{name}(\n{lines}){result}\n```"
+    return f"```text\n{name}(\n{lines})\n```"
 
 
 def _decorators(node: ast.ClassDef | ast.FunctionDef) -> str:
@@ -89,28 +84,29 @@ def _decorators(node: ast.ClassDef | ast.FunctionDef) -> str:
 
 
 def _member(owner: str, node: ast.stmt, about: str) -> str:
-    """Render a method, property or attribute as a list item."""
+    """Render a method, property or attribute as a list item, with its docstring's summary."""
     if not isinstance(node, ast.FunctionDef):
         term = ast.unparse(node)
     elif "property" in _decorators(node):
-        term = _parameter(node.name, node.returns)
+        term = node.name
     else:
         prefix = f"{owner}." if "classmethod" in _decorators(node) else ""
-        term = f"{prefix}{node.name}({', '.join(_parameters(node))}){_result(node)}"
-    return f"- `{term}`: {' '.join(about.split())}".removesuffix(": ")
+        term = f"{prefix}{node.name}({', '.join(_parameters(node))})"
+    summary = about.partition("\n\n")[0]
+    return f"- `{term}`: {summary}".removesuffix(": ")
 
 
 def _constructor(node: ast.ClassDef) -> Iterator[str]:
-    """Yield the signature and description of ``__init__``, or the fields of a record."""
+    """Yield the signature of ``__init__``, or the fields of a record."""
     members = _definitions(node.body)
-    init, about = members.get("__init__", (None, ""))
+    init, _ = members.get("__init__", (None, ""))
     fields = [
-        _parameter(name, inner.annotation, inner.value)
+        _parameter(name, inner.value)
         for name, (inner, _) in members.items()
         if isinstance(inner, ast.AnnAssign)
     ]
     if isinstance(init, ast.FunctionDef):
-        yield from (_call(node.name, [*_parameters(init)]), about)
+        yield _call(node.name, [*_parameters(init)])
     elif fields:
         yield _call(node.name, ["*", *fields] if "kw_only=True" in _decorators(node) else fields)
 
@@ -128,7 +124,7 @@ def _class(node: ast.ClassDef) -> Iterator[str]:
             items.append(_member(node.name, inner, about))
     yield from _constructor(node)
     yield "\n".join(items)
-    bases = [f"`{x}`" for x in map(ast.unparse, node.bases) if not x.startswith("Generic[")]
+    bases = [f"`{x}`" for x in map(ast.unparse, node.bases) if not x.startswith(_PLAIN_BASES)]
     notes = {"It extends": bases, "It supports": operators}
     yield " ".join(f"{lead} {', '.join(names)}." for lead, names in notes.items() if names)
 
@@ -151,7 +147,7 @@ def _export(package: str, name: str) -> Iterator[str]:
     elif not isinstance(node, ast.FunctionDef):
         yield f"`{ast.unparse(node)}`"
     elif package != _MEANINGS:
-        yield _call(name, [*_parameters(node)], _result(node))
+        yield _call(name, [*_parameters(node)])
 
 
 def packages() -> str:
