@@ -6,6 +6,11 @@ level-triggered: they read the current state when they process the key.
 
 Invariant: whenever the result of :meth:`Cluster.local` or :meth:`Cluster.owned` changes, the key is
 sent to the matching :class:`KeySink`. Notifications may be redundant but are never lost.
+
+In a new target, ``apply()`` receives EndpointSlice manifests, and ``owned()`` must return the
+stored ones from a cache. Raise ``WriteError`` for a rejected write and ``ClusterUnavailableError``
+for an outage; the plan writer handles retries and metrics. A write-only target reports no local
+services.
 """
 
 from __future__ import annotations

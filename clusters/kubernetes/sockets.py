@@ -8,6 +8,8 @@ second wait, each request first shuts down the connections whose probes are unan
 A Service or load balancer keeps sending some new connections to a dead API server, so a connection
 attempt gives up early and is repeated. Only the kernel's acknowledgements count for these limits,
 which a slow API server or a busy agent does not delay. Options that a platform lacks are skipped.
+
+Without ``TCP_USER_TIMEOUT``, as on macOS, a write to a dead API server waits for its timeout.
 """
 
 from __future__ import annotations

@@ -3,6 +3,24 @@
 Every agent runs the same code on the same replicated input, so a restart, the standby and the other
 regions would all fail in the same way. Guard only work whose state is unchanged or discarded after
 an error. Work that could leave shared state half changed belongs in :func:`fatal`.
+
+That is the election, the journal, the publisher and the own origin, and any ``MemoryError``. An
+error in the index of a remote origin ends the link that delivered the change. One in identifying an
+object stops the watch of that kind and fails the liveness probe, because its service is not known
+yet. Commands and the simulator raise their errors. No watchdog looks for blocked tasks.
+
+A contained error is logged once, retried with backoff, and reported until the work succeeds or the
+service is deleted. Meanwhile, an error in:
+
+- reading or exporting a service leaves its published endpoints. A leader without a journal names
+  the service instead, and peers keep their written slices; those without slices remove its
+  endpoints. Beyond 100 such services, the leader publishes nothing and stays unready.
+- routing or writing a service leaves its slices, and the resources that xDS clients have.
+- probing a service leaves its verdicts. It still follows those on nodes, zones and clusters.
+- closing a service's connections leaves them open, and all direct ones to its pods.
+- saving or restoring a service's probe results leaves the rest of the checkpoint.
+- a report leaves its other parts, with a finding that names the missing one.
+- an auxiliary task restarts that task.
 """
 
 from __future__ import annotations

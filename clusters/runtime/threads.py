@@ -6,6 +6,9 @@ they have ended. Here, each kind of work has its own threads, and nothing ever j
 
 :class:`Threads` serves callers that can await. :mod:`clusters.runtime.reread` serves those that
 cannot, and :mod:`clusters.runtime.lookups` resolves names.
+
+Repeated work on a disk gets a :class:`Threads` object of its own. A single call can use
+``asyncio.to_thread``, which in an agent gets a thread at once.
 """
 
 from __future__ import annotations

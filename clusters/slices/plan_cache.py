@@ -2,6 +2,9 @@
 
 Slices are keyed by name and endpoints by :attr:`~clusters.model.Endpoint.identity`. Without this
 cache, one changed pod of 5,000 takes 23 times the importer's CPU time (``bench.write_path``).
+
+If a cluster has a weight, or ports that the local Service lacks, one changed endpoint still
+recomputes all of that cluster's slices for the service.
 """
 
 from __future__ import annotations

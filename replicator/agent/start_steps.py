@@ -1,4 +1,10 @@
-"""Lets a start wait for a slow disk, unless that keeps a Lease or delays an exit."""
+"""Lets a start wait for a slow disk, unless that keeps a Lease or delays an exit.
+
+An agent that holds the Lease exits if its kubeconfig, service account, xDS certificate, Unix socket
+or state directory hangs for 8 s; opening the journal's files may take 60 s. On SIGTERM, it waits
+for a slow disk's final writes, unless one of them takes 8 s. It then releases its Lease and exits,
+and the journal is as after a crash.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,11 @@
 
 A check fails while this cluster is drained or weighted 0 and another cluster can take its clients.
 The switch is stored in the companion's selector, so it stays in place while no agent runs.
+
+A new leader changes a check only after it has heard from the other clusters, or has waited 30 s. A
+drained cluster's check passes again, under every stale policy, once the only other cluster's agent
+has been silent for ``stale.after``. If the annotation becomes invalid, or the Service is no longer
+exported, the health Service stays, and the Service gets a warning.
 """
 
 from __future__ import annotations

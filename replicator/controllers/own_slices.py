@@ -1,4 +1,10 @@
-"""Our own EndpointSlices as the last known state of the clusters they came from."""
+"""Our own EndpointSlices as the last known state of the clusters they came from.
+
+They include the endpoints that routing turned off, so an agent that restarts without its state
+directory can still fail over. The ``accept`` and ``networks`` settings also apply to them. While an
+exporter's state is unconfirmed, its ServiceImport keeps its type and ports and is not deleted. The
+agent still repairs the clusterset IP, a missing derived Service and that Service's owner reference.
+"""
 
 from __future__ import annotations
 

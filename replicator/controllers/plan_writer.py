@@ -7,6 +7,17 @@ when its inputs change during a plan and the next write switches endpoints the w
 
 A write that another controller reverts counts as failed, so the backoff keeps the two from
 spinning. Events are queued separately and tried once; they never delay or fail their service.
+
+A failed service is retried with a backoff from 5 ms to 60 s, also if a write gets no response in 30
+s. These failures differ:
+
+- A 429 or a Retry-After also pauses that priority and lower ones, for at most 1 s (``RESTORE`` and
+  ``REROUTE``), 2 s (``LIVE``) or 600 s (``BULK``).
+- An unreachable API server pauses all writes, and is tried every 0.25 s.
+- An object that is invalid, or whose name is taken, is retried about once a minute, or as soon as
+  it changes.
+- If another controller keeps changing only the timestamps in a ServiceImport's status, the status
+  is rewritten each time, without backoff.
 """
 
 from __future__ import annotations

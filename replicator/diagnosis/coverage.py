@@ -1,4 +1,8 @@
-"""Says which clusters are missing from an answer for which several agents were asked."""
+"""Says which clusters are missing from an answer for which several agents were asked.
+
+A cluster counts as silent after 5 s, or after 25 s if it is heard only through a relay. For about
+30 s after a start or a silence, the age of a relayed heartbeat depends on its cluster's clock.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,10 @@ Each order is swept at growing intervals while it lasts. A sweep closes connecti
 the previous one only if kube-proxy has written its rules since, because they would otherwise
 reconnect to the same backend. Direct connections do not depend on kube-proxy, so :mod:`.repeats`
 and :mod:`.refusals` deal with their clients' return.
+
+A client that reconnects from the source port of a connection that was just reset can be reset
+again, for about 5 s. On overloaded nodes, a planned closing in iptables mode can reset a client's
+replacement connection too. Connections to addresses that no service lists any more are left alone.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The health endpoint is no evidence, because Calico's eBPF mode serves it too. The rules are not
 enough either: they outlive kube-proxy, and another proxy may translate a connection before them.
+
+A proxy without a known interface goes unnoticed beside kube-proxy's rules if it translates only the
+connections of pods, or if ``KUBERNETES_SERVICE_HOST`` is not a ClusterIP.
 """
 
 from __future__ import annotations

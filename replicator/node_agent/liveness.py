@@ -5,6 +5,10 @@ learn their sequence numbers, and sends keepalives in their name. If those go un
 the same for the backend's other connections. The first answer ends the test of a backend.
 
 Steps are counted, not timed, so a node agent that gets no CPU takes longer but decides the same.
+
+Only Linux servers were tested. If a server or firewall ignores the keepalives, idle connections
+follow the verdict. Heavy loss can defeat the first test of a node's only, idle connection to a
+cluster.
 """
 
 from __future__ import annotations

@@ -1,6 +1,11 @@
 """Starts clusters and installs the chart as in the install guide, or finds running ones.
 
 Needs root, buildah and kubectl in addition to what the nodes need.
+
+The tests do not cover every combination. Behind node ports, each kind of closing is tested with
+some IP families and proxy modes. With pod addresses, the basic outage and drain run in iptables
+mode, and their variants in nftables mode. A hanging webhook is tested only with a delay of 10 s.
+Each upgrade changes one cluster, and then the other two together.
 """
 
 from __future__ import annotations

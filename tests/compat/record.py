@@ -3,6 +3,8 @@
 Certificates are valid for 100 years. No private key is kept: tests add a CA of their own to the
 trust bundle, as in a CA rotation. What a release stores goes into its own directory and stays.
 Its names and JSON shapes replace those of the release before it.
+
+The tests do not compare metric label values.
 """
 
 import json

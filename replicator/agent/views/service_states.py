@@ -2,6 +2,19 @@
 
 The recorded routes of all services decide most states. Where they leave the cause open, the traces
 of ``doctor`` do. Nothing here changes a route or a probe.
+
+For ``ReplicatorServicesOnLastResort`` with ``outcome="failover"``, services and clusters that are
+not probed on purpose do not count. A Service that has a selector but no local pods counts as failed
+over even if it never had any, unless it is the only one that refuses probes there. A Service
+without a selector or a backend always uses remote pods, and one with ``affinity: remote`` prefers
+them, so that alone is no failover.
+
+For ``ReplicatorServicesWithoutEndpoints``, a port that none of the pods has counts only if the
+present leader saw a failover from deleted pods, which may have had it. It does not count if an
+earlier scrape showed that they lacked it too.
+
+Pods that have refused every probe count only if the service worked before: it has accepted a probe
+on another port or in another cluster, or it has failed over to them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,17 @@
 """Chooses the services that the status document traces.
 
 A trace routes its service again, so recorded results first rule out the healthy services.
+
+The trace has these limits:
+
+- A namespace outside ``source.namespaces`` looks like a missing Service. If the clients' own
+  cluster excludes it, or no cluster exports the service, only ``explain`` reports that.
+- A cluster without a direct link cannot say why it does not export a service.
+- Only probes find a wrong ``targetPort``, and the local pods of a Service with a selector are
+  probed only to compare nodes or zones. If all shared pods run on one node, only other clusters
+  notice the mistake, as a warning.
+- An agent traces at most 100 services at a time, and counts the rest. Namespaces take turns there
+  and in the examples of a finding, so one namespace cannot hide another, but many can.
 """
 
 from __future__ import annotations

@@ -7,6 +7,9 @@ the values of other software. Existing objects come first, but leave room for 20
 deleted objects in namespaces that still have Services. There is no warning for the chart's objects
 or for a renamed health Service. Only the leader that saw one of the user's own Services deleted
 warns about that Service.
+
+The checkpoint holds up to 2,000 annotations, and a cluster that starts without it gets no warning.
+A warning ends 72 hours after the deletion, and a new leader starts that time again.
 """
 
 from __future__ import annotations

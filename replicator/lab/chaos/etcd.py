@@ -3,6 +3,9 @@
 Each region writes one key per endpoint to its local member, and reads from that member.
 
 Sources: etcd's documentation of the JSON gateway and of replacing a member that lost its data.
+
+Unavailability counts from the first failed request, with a timeout of 2 s. Routing is not judged.
+The client retries without transactions, so a delayed write can resurrect a key.
 """
 
 from __future__ import annotations

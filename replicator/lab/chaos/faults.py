@@ -2,6 +2,9 @@
 
 Link faults are injected in the relays. Relays carry streams, so they can delay, discard and reset
 traffic, but cannot drop single packets.
+
+A one-way cut therefore passes data for longer than real TCP would. The errors of ``disk-full`` and
+``no-memory`` differ from those of a full disk or an OOM kill, because both are process limits.
 """
 
 from __future__ import annotations

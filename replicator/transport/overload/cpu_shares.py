@@ -3,6 +3,10 @@
 Reads from a cluster over its share are delayed, so TCP slows it down while its links stay up. The
 share covers handling its frames and building those it requested, over all its links. Callers pass
 the time; there is no I/O.
+
+A share omits the API writes that a cluster's messages cause, and WebSocket frames without a
+message. With each update, a compromised cluster can make its peers verify the signatures of up to
+1,024 decisions.
 """
 
 from __future__ import annotations

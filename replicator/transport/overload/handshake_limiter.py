@@ -3,6 +3,9 @@
 Before the handshake only the source address is known, and NAT makes it differ from a peer's
 configured URL. Addresses from which a peer has authenticated are therefore exempt. Other addresses
 share a small budget, so that a peer with a new address can still connect.
+
+Each cluster's last eight authenticated addresses stay exempt until the agent restarts, and with
+them every client that shares one through SNAT.
 """
 
 from __future__ import annotations
