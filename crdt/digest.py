@@ -12,6 +12,8 @@ per level above it. This layout needs 28 bytes per element, compared with 110 fo
 leaf.
 
 Source: R. Merkle, "A Digital Signature Based on a Conventional Encryption Function" (1987).
+
+The digest is a hash trie, which unlike fixed buckets needs no tuning for the size of the set.
 """
 
 from __future__ import annotations

@@ -14,6 +14,8 @@ from replicator.cli.main import build
 
 _COMMON = 5
 """An option that this many commands share is described only once."""
+_OBVIOUS = {"Cluster name.", "Output directory."}
+"""Descriptions of arguments that add nothing to the usage."""
 
 
 def _leaves(context: Context) -> Iterator[Context]:
@@ -52,6 +54,8 @@ def _arguments(context: Context) -> list[tuple[str, str]]:
             if parameter.param_type_name == "argument":
                 name = parameter.metavar or name
                 description = description.removesuffix("[required]")  # The usage shows that.
+                if description.strip() in _OBVIOUS:
+                    continue
             name = name.replace(" range>", ">")
             rows.append((code(name), prose(description)))
     return list(dict.fromkeys(rows))

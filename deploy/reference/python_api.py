@@ -21,6 +21,10 @@ _OPERATORS = {
     "__lt__": "ordering",
 }
 """Special methods with their standard meanings, which are only named."""
+_EVERYDAY = frozenset({"LWWElementSet", "Report", "Stamp", "StampClock"})
+"""The classes whose members the guides use. Those of other classes are only named."""
+_EXPLAINED = frozenset({"At", "Crdt", "Delivery", "Delta", "Did", "LWWElementSet", "check_laws"})
+"""These names and the meanings get their whole docstring, and the others only its summary."""
 _PLAIN_BASES = ("Generic[", "NamedTuple")
 _WIDTH = 88
 Definition = tuple[ast.stmt, str]
@@ -83,6 +87,10 @@ def _decorators(node: ast.ClassDef | ast.FunctionDef) -> str:
     return " ".join(map(ast.unparse, node.decorator_list))
 
 
+def _summary(about: str) -> str:
+    return about.partition("\n\n")[0]
+
+
 def _member(owner: str, node: ast.stmt, about: str) -> str:
     """Render a method, property or attribute as a list item, with its docstring's summary."""
     if not isinstance(node, ast.FunctionDef):
@@ -92,8 +100,7 @@ def _member(owner: str, node: ast.stmt, about: str) -> str:
     else:
         prefix = f"{owner}." if "classmethod" in _decorators(node) else ""
         term = f"{prefix}{node.name}({', '.join(_parameters(node))})"
-    summary = about.partition("\n\n")[0]
-    return f"- `{term}`: {summary}".removesuffix(": ")
+    return f"- `{term}`: {_summary(about)}".removesuffix(": ")
 
 
 def _constructor(node: ast.ClassDef) -> Iterator[str]:
@@ -114,18 +121,21 @@ def _constructor(node: ast.ClassDef) -> Iterator[str]:
 def _class(node: ast.ClassDef) -> Iterator[str]:
     """Yield the paragraphs on a class's constructor, members and bases."""
     items = []
+    members = []
     operators = []
     for name, (inner, about) in _definitions(node.body).items():
         if name == "__init__" or (isinstance(inner, ast.AnnAssign) and not about):
             continue
         if name in _OPERATORS:
             operators.append(_OPERATORS[name])
-        else:
+        elif node.name in _EVERYDAY or isinstance(inner, ast.Assign):
             items.append(_member(node.name, inner, about))
+        else:
+            members.append(f"`{name}`")
     yield from _constructor(node)
     yield "\n".join(items)
     bases = [f"`{x}`" for x in map(ast.unparse, node.bases) if not x.startswith(_PLAIN_BASES)]
-    notes = {"It extends": bases, "It supports": operators}
+    notes = {"It extends": bases, "It has": members, "It supports": operators}
     yield " ".join(f"{lead} {', '.join(names)}." for lead, names in notes.items() if names)
 
 
@@ -141,7 +151,8 @@ def _export(package: str, name: str) -> Iterator[str]:
     imports = (node for node in _parsed(package) if isinstance(node, ast.ImportFrom))
     origins = (str(x.module) for x in imports if name in {alias.name for alias in x.names})
     node, about = _definitions(_parsed(next(origins, package)))[name]
-    yield from (f"### {name}", about)
+    is_explained = name in _EXPLAINED or package == _MEANINGS
+    yield from (f"### {name}", about if is_explained else _summary(about))
     if isinstance(node, ast.ClassDef):
         yield from _class(node)
     elif not isinstance(node, ast.FunctionDef):

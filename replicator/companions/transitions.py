@@ -4,6 +4,9 @@ A pod keeps listening when its Service drops a port, so other clusters can follo
 For the same reason, a companion keeps a removed port or IP family for :data:`CLOSING_SECONDS`.
 Additions are separate steps, because a quota or a webhook may refuse them, and the open ports must
 follow the Service regardless.
+
+After a change of the selector or backend, the old pods stay in an EndpointSlice of the companion
+for 20 s.
 """
 
 from __future__ import annotations

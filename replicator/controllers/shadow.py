@@ -6,6 +6,9 @@ whichever controller owns the slices.
 
 Services in canary namespaces are really written. If too many of those writes fail, they return to
 shadow mode until the agent restarts.
+
+``replicator_shadow_delay_seconds`` measures the time until both sides agree, without the time that
+a write would take. It overstates the latency of constantly changing services.
 """
 
 from __future__ import annotations

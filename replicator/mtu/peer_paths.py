@@ -6,6 +6,9 @@ small ones completes. Packet loss and a busy peer affect both kinds alike.
 Links between agents survive a black hole, because their TCP segments have at most 1,140 bytes, and
 536 after a stall. The agents test that path on a separate connection, without ICMP, which also
 notices a repair.
+
+Links always use small TCP segments. A link that shrank them only after a stall would first lose 10
+s of updates.
 """
 
 from __future__ import annotations

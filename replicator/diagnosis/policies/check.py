@@ -1,4 +1,8 @@
-"""Runs the NetworkPolicy check on the objects of one cluster."""
+"""Runs the NetworkPolicy check on the objects of one cluster.
+
+The CLI checks NetworkPolicies, because an agent would have to watch every pod and policy for a
+fault that changes rarely.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Judges where clients are sent during a fault, from the written EndpointSlices. No I/O."""
+"""Judges where clients are sent during a fault, from the written EndpointSlices. No I/O.
+
+A ``region-lost`` shorter than 5 s is not held to the failover limit.
+"""
 
 from __future__ import annotations
 
