@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -65,8 +66,16 @@ class _Response:
         self.headers = CIMultiDict({"Retry-After": "1"} if status == 429 else {})
         self.chunks = asyncio.Queue()
         self.on_complete = lambda: None
+        self._in_flight = deque()
         if body is not None:
             self.end(orjson.dumps(body))
+
+    def send_later(self, chunk: bytes) -> None:
+        """Keep the order of the chunks, which asyncio's timers for the same instant do not."""
+        self._in_flight.append(chunk)
+        asyncio.get_running_loop().call_later(
+            _WATCH_LATENCY, lambda: self.chunks.put_nowait(self._in_flight.popleft())
+        )
 
     def end(self, chunk: bytes) -> None:
         self.chunks.put_nowait(chunk)
@@ -221,11 +230,11 @@ class ApiServer:
             self._clock.call_later(_WATCH_LATENCY, lambda: response.end(_line("BOOKMARK", mark)))
 
     def _changed(self, event: str, manifest: Manifest) -> None:
-        line, loop = _line(event, manifest), asyncio.get_running_loop()
+        line = _line(event, manifest)
         self._history.append((self._store.version, manifest["kind"], line))
         for response, kind in self._watches.items():
             if kind == manifest["kind"] and not response.closed:
-                loop.call_later(_WATCH_LATENCY, response.chunks.put_nowait, line)
+                response.send_later(line)
 
 
 async def open_clusters(
