@@ -65,8 +65,8 @@ class Gaps:
     """The files and directories that only a current journal can stand in for."""
     is_unbounded: bool = False
     """Whether they may define other services too."""
-    has_damaged_file: bool = False
-    """Whether any of them is a file with content, and not only an absent directory."""
+    may_hold_failover: bool = False
+    """Whether any of them is a file that is illegible, or whose text mentions a failover list."""
 
     def __bool__(self) -> bool:
         return bool(self.services or self.paths or self.is_unbounded)

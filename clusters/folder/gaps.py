@@ -68,7 +68,7 @@ class GapFinder:
             services=frozenset(self._catalog.with_fronts(services)),
             paths=tuple(sorted(self._unseen | doubtful.keys())),
             is_unbounded=is_unbounded and not self._is_record_current,
-            has_damaged_file=bool(doubtful),
+            may_hold_failover=any(file.may_hold_failover for file in doubtful.values()),
         )
 
     def _was_unseen(self, path: Path) -> bool:

@@ -28,6 +28,7 @@ class TrackedFile:
     is_absent: bool = False
     """Whether it is a dangling link, or in a directory that is vacant or cannot be listed."""
     is_stray: bool = False
+    may_hold_failover: bool = True
     inherited: dict[Reference, ServiceKey] = field(default_factory=dict)
     """Its objects according to the journal. They are kept until the file is valid."""
     seen: Signature | None = None

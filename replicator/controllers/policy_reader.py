@@ -33,6 +33,8 @@ class PolicyReader:
         """By service and whether it is global: the annotated object's UID and its policy."""
         self._hidden: set[ServiceKey] = set()
         """The services whose policy a damaged or absent file may hide."""
+        self._presumed_free: set[ServiceKey] = set()
+        """Those of them that had no slices, and so count as having no policy."""
 
     def read(self, view: ServiceView, output: Output) -> tuple[ServicePolicy, list[Remark]]:
         """Return the policy that an output follows, and warnings about its annotations."""
@@ -83,6 +85,7 @@ class PolicyReader:
         health = self._inventory.source.health()
         revealed = {key for key in self._hidden if not health.may_hide(key)}
         self._hidden -= revealed
+        self._presumed_free -= revealed
         if health.synced and not health.partial:
             self._inventory.policies.is_complete = True
         return revealed
@@ -127,16 +130,25 @@ class PolicyReader:
         # During startup any name may be a member, which would make a typo a valid list.
         return remote_view.member(name) if remote_view.current else name in remote_view.expected()
 
+    def _may_have_unknown_list(self, view: ServiceView) -> bool:
+        """Whether an unreadable part of the source may hold a list that nothing has recorded."""
+        if view.key not in self._hidden or self._inventory.policies.is_complete:
+            return False
+        gaps = self._inventory.source.health().gaps
+        if gaps.may_hold_failover:
+            return True
+        # A typo or an absent directory is too little reason to import no new service at all.
+        if not view.slices and self._inventory.listed:
+            self._presumed_free.add(view.key)
+        return bool(gaps.paths) and view.key not in self._presumed_free
+
     def _policy_without_object(self, view: ServiceView) -> ServicePolicy:
         """Return the policy of a service that has neither a global Service nor a ServiceImport."""
-        policies = self._inventory.policies
-        annotations = policies.annotations(view.key)
-        if view.key in self._hidden and not annotations and not policies.is_complete:
+        annotations = self._inventory.policies.annotations(view.key)
+        if not annotations and self._may_have_unknown_list(view):
             # Nothing records the policy, but the slices list no cluster that it forbids.
             listed = {part.cluster for part in view.slices if part.manifest.get("endpoints")}
-            # An absent directory alone is too little reason to import no new service at all.
-            if view.slices or self._inventory.source.health().gaps.has_damaged_file:
-                return replace(IMPORT_DEFAULT, failover=FailoverOrder(tuple(sorted(listed))))
+            return replace(IMPORT_DEFAULT, failover=FailoverOrder(tuple(sorted(listed))))
         if not annotations and view.local.misplaced_failover is not None:
             annotations = {FAILOVER: view.local.misplaced_failover}
         return read_policy(annotations, IMPORT_DEFAULT, known=self._is_member)[0]

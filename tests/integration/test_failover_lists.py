@@ -1,6 +1,8 @@
 """A failover list may be a rule for data residency, so it holds wherever the agent can know it."""
 
 import shutil
+import sqlite3
+from contextlib import closing
 
 import pytest
 import yaml
@@ -57,11 +59,12 @@ async def test_the_files_of_mode_directory_follow_affinity_and_order(tmp_path):
         assert ready_in_files(agents) == {"north"}
 
 
+@pytest.mark.parametrize("damage", ["appended", "overwritten"])
 @pytest.mark.parametrize("state", ["kept", "lost"])
 @pytest.mark.parametrize("mode", ["directory", "mcs"])
 @in_virtual_time
 async def test_no_cluster_is_added_while_a_damaged_file_hides_the_list(
-    tmp_path, capsys, mode, state
+    tmp_path, capsys, mode, state, damage
 ):
     async with AgentHarness(tmp_path, NAMES, capsys) as agents:
         agents.overrides["fjord"] = {"target": {"mode": mode}}
@@ -70,7 +73,7 @@ async def test_no_cluster_is_added_while_a_damaged_file_hides_the_list(
         path = write_service(agents, {"global": "true", "failover": "west"})
         await agents.settle()
         await agents.stop("fjord")
-        path.write_text(path.read_text() + "\n  - [broken")
+        path.write_text((path.read_text() if damage == "appended" else "") + "\n  - [broken")
         if state == "lost":
             shutil.rmtree(tmp_path / "fjord/state")
         await agents.start("fjord")
@@ -161,3 +164,32 @@ async def test_the_failover_annotation_of_other_software_means_nothing(tmp_path)
         agents.deploy("north")
         await agents.settle()
         assert clusters_in_use(agents) == {"west", "north"}
+
+
+@pytest.mark.parametrize(
+    ("start", "text"),
+    [
+        pytest.param("first", "kind: Service\nmetadata: [\n", id="typo"),
+        pytest.param("upgrade", "replicas: 3\n", id="stray"),
+        pytest.param("upgrade", "", id="empty"),
+    ],
+)
+@in_virtual_time
+async def test_a_damaged_file_without_a_list_restricts_no_service(tmp_path, capsys, start, text):
+    async with AgentHarness(tmp_path, NAMES, capsys) as agents:
+        agents.deploy("fjord", "web")
+        agents.deploy("west")
+        if start == "upgrade":
+            await agents.settle()
+            await agents.stop("fjord")
+            # Release 1.14 recorded neither files nor policies.
+            (tmp_path / "fjord/state/checkpoint.json.gz").unlink()
+            with closing(sqlite3.connect(tmp_path / "fjord/state/own.db")) as journal, journal:
+                assert journal.execute("DELETE FROM facts WHERE name LIKE 'source/%'").rowcount
+        (tmp_path / "fjord/source/other.yaml").write_text(text)
+        await agents.start_stopped()
+        await agents.clock.sleep(35)
+        assert ready_in_files(agents) == await discovered(agents) == {"west"}
+        agents.deploy("north")
+        await agents.clock.sleep(6)
+        assert ready_in_files(agents) == await discovered(agents) == {"west", "north"}
