@@ -248,8 +248,8 @@ class ImportPipeline:
             return True
         has_policy = local.global_service or local.misplaced_failover is not None
         had_policy = self.router.inputs.policies.has_policy(local.key)
-        is_affected = bool(has_policy) or had_policy or self.router.sets_clusters_aside
-        return self._target is not None and is_affected
+        is_restricted = bool(has_policy) or had_policy or self.router.inputs.writers.concerns(local)
+        return self._target is not None and (is_restricted or self.router.sets_clusters_aside)
 
     async def _queue_listed(self) -> None:
         """Queue the shared services among those that changed before the first plan."""

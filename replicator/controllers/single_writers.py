@@ -9,14 +9,16 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from clusters.model import ExportedService, Remark, ServiceKey
+from clusters.model import ExportedService, LocalService, Remark, ServiceKey
 from clusters.names import is_dns_label, texts
 from clusters.policy import BACKEND, SINGLE_WRITER
 from clusters.reading.single_writer import BY_SELECTOR, WRITER_PROPERTY, annotated_claim
 from replicator.controllers.inventory import Inventory
+from replicator.controllers.selector_check import SelectorCheck
 from replicator.controllers.service_view import ServiceView
 from replicator.origins.decisions import FULL_WEIGHT
 from replicator.routing.decide import route
+from replicator.routing.demands import ready_pods
 from replicator.routing.model import Inputs, Output, Writer, WriterBasis
 from replicator.routing.outages import Outages
 from replicator.routing.ranks import Rank, outage_of
@@ -59,6 +61,7 @@ class SingleWriters:
         self._restored = restored
         self._successions: dict[Clients, Succession] = {}
         self._elected_since: dict[Clients, float] = {}
+        self._selectors: dict[Clients, SelectorCheck] = {}
         self.saved: Mapping[Clients, SavedSuccession] = {}
         """What the next leader needs. It is the same object until something changes."""
 
@@ -73,7 +76,15 @@ class SingleWriters:
         """Drop a service that no longer exists."""
         for is_global in (False, True):
             self._elected_since.pop(Clients(key, is_global), None)
+            self._selectors.pop(Clients(key, is_global), None)
             self._store(Clients(key, is_global), None)
+
+    def concerns(self, local: LocalService) -> bool:
+        """Whether a change of a service's local objects can change its writer."""
+        all_clients = (Clients(local.key, is_global) for is_global in (False, True))
+        return bool(_claim_of(local.export)) or any(
+            clients in self._successions or clients in self._selectors for clients in all_clients
+        )
 
     def limit(
         self, view: ServiceView, output: Output, inputs: Inputs
@@ -94,6 +105,9 @@ class SingleWriters:
         if succession is None or self._has_ended(succession, view, inputs, seen):
             succession = Succession(basis)
         succession.basis = basis
+        if basis is WriterBasis.SELECTOR and self._refutes(view, clients, inputs, seen):
+            self._store(clients, None)
+            return inputs, []
         if view.current and not succession.has_begun:
             succession.begin(seen, _in_use(view, output, inputs, seen))
         if view.current or succession.writer or seen.named:
@@ -120,6 +134,22 @@ class SingleWriters:
             warnings.append(Remark(SEVERAL_WRITERS, conflict, topic="writers"))
             writer = writer._replace(conflict=conflict)
         return _with_writer(inputs, writer, is_stuck=is_stuck), warnings
+
+    def _refutes(self, view: ServiceView, clients: Clients, inputs: Inputs, seen: Sighting) -> bool:
+        """Whether a service has, or lately had, too many pods for the primary that it selects."""
+        has_too_many = is_disproved(WriterBasis.SELECTOR, inputs.endpoints, seen)
+        counts = (ready_pods(inputs.endpoints[name]) for name in seen.ready - seen.silent)
+        known = self._successions.get(clients)
+        is_first_sight = self._restored() and not (known and known.has_begun)
+        check = self._selectors.setdefault(clients, SelectorCheck())
+        check.note(
+            self._monotonic(),
+            has_several_pods=has_too_many or max(counts, default=0) > 1,
+            # Without a known writer, two Ready pods in one cluster are hardly its switchover.
+            is_proof=has_too_many or is_first_sight,
+        )
+        view.writer_review_at = min(view.writer_review_at, check.review_at)
+        return check.is_refuted
 
     def _has_ended(
         self, succession: Succession, view: ServiceView, inputs: Inputs, seen: Sighting

@@ -237,11 +237,11 @@ async def test_a_pod_in_each_region_fails_over_unless_it_is_a_primary(
         assert clusters_in_use(agents) == (EAST if fails_over else NOBODY)
 
 
-def publish(agents, cluster, *, ready):
+def publish(agents, cluster, *, ready, claim="true"):
     service = {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": {"name": "cart", "namespace": "shop", "annotations": {WRITER: "true"}},
+        "metadata": {"name": "cart", "namespace": "shop", "annotations": {WRITER: claim}},
         "spec": {"ports": [{"name": "http", "port": 8080}]},
     }
     endpoints = yaml.safe_load(manifest(f"10.{NAMES.index(cluster) + 1}.0.1"))
@@ -275,6 +275,21 @@ async def test_the_writer_is_remembered_without_an_api_server(tmp_path, capsys, 
         await agents.settle()
         assert await discovered() == WEST
         assert ready_in_files(agents) == (NOBODY if target else WEST)
+
+
+@pytest.mark.parametrize("claim", ["false", "east"])
+@in_virtual_time
+async def test_the_files_follow_a_change_of_the_local_annotation(tmp_path, claim):
+    async with AgentHarness(tmp_path, NAMES[:2]) as agents:
+        publish(agents, "fjord", ready=True)
+        publish(agents, "east", ready=False)
+        await agents.settle()
+        publish(agents, "east", ready=True)
+        await agents.clock.sleep(310)
+        assert ready_in_files(agents) == NOBODY
+        publish(agents, "fjord", ready=True, claim=claim)
+        await agents.clock.sleep(6)
+        assert ready_in_files(agents) == EAST
 
 
 @in_virtual_time
