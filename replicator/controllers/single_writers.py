@@ -105,15 +105,13 @@ class SingleWriters:
         if succession is None or self._has_ended(succession, view, inputs, seen):
             succession = Succession(basis)
         succession.basis = basis
-        if basis is WriterBasis.SELECTOR and self._refutes(view, clients, inputs, seen):
-            self._store(clients, None)
-            return inputs, []
+        is_refuted = basis is WriterBasis.SELECTOR and self._refutes(view, clients, inputs, seen)
         if view.current and not succession.has_begun:
             succession.begin(seen, _in_use(view, output, inputs, seen))
         if view.current or succession.writer or seen.named:
             succession.follow(seen, now)
         is_wrong_guess = basis is WriterBasis.READINESS and succession.replicas
-        if is_wrong_guess or is_disproved(basis, inputs.endpoints, seen):
+        if is_wrong_guess or is_refuted or is_disproved(basis, inputs.endpoints, seen):
             self._store(clients, None)
             return inputs, []
         self._store(clients, succession)
