@@ -5,3 +5,4 @@ terminating-survivor: [harmless/live-turned-off]
 # To agents without a checkpoint, a cluster that blocks all probes looks like one without a route.
 nearest-cluster-that-probes-cannot-measure:
   [recovered/endpoints-differ, recovered/reports-traffic_to_unverified_cluster]
+loss-move-overloads-the-rest: [goodput/below-no-probes]
