@@ -2,6 +2,10 @@
 
 Readers, validation, the wire format and the JSON forms all use this list. Field order is wire
 order, so add new fields just before ``target_ref``, and never reorder or remove one.
+
+Also add a new field to ``EndpointItem`` in ``replicator/formats/items.py``, to the protocol page
+and its vectors, and to ``_RENAMED`` if its EndpointSlice key has another name. Table columns,
+discovery labels and imported slices list their fields explicitly.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 The relevant fields of each Service and ServiceExport are extracted on arrival, so the manifests
 need not be stored. A field of the wrong type is treated as missing.
+
+Annotations are not replicated, so one that other clusters must see becomes a property. List it in
+``ANNOTATIONS`` of ``clusters/policy.py`` and on the protocol page, and set the property in
+:func:`service_facts`. Add it to ``ROUTING_PROPERTIES``, or a global Service that is not also
+exported drops it. Importers read it from ``exports_of``.
 """
 
 from __future__ import annotations

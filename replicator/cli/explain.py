@@ -52,7 +52,8 @@ _Probe = Annotated[
     typer.Option(
         "--probe",
         help="Have the agent connect once to up to 16 imported endpoints per remote cluster, "
-        "standby ones included. Exits 1 if a connection fails or nothing can be probed.",
+        "standby ones included. Exits 1 if a connection fails or takes over 2.5 s, for an MTU "
+        "black hole, or if nothing can be probed.",
     ),
 ]
 

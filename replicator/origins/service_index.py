@@ -1,7 +1,8 @@
 """An index of one origin's elements by Service, plus its cluster metadata and decisions.
 
 The index is updated with each commit, so reading a Service needs no scan. Endpoints are visible
-only while their Service is exported, regardless of arrival order.
+only while their Service is exported, regardless of arrival order. A rejected address is hidden, but
+still stored and relayed, because a signature covers a cluster's whole state.
 """
 
 from __future__ import annotations

@@ -62,6 +62,18 @@ def test_cited_files_pages_and_tests_exist(page):
     assert missing == []
 
 
+@pytest.mark.parametrize("name", ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"])
+def test_links_into_the_manual_name_a_heading(name):
+    """``make docs`` checks only the links within the manual."""
+
+    def anchors(page):
+        headings = re.findall(r"^#+ (.+)", read(page), re.MULTILINE)
+        return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
+
+    links = re.findall(r"\]\(docs/([^)#]+)#([^)]+)", (ROOT / name).read_text("utf-8"))
+    assert [(page, anchor) for page, anchor in links if anchor not in anchors(page)] == []
+
+
 @pytest.mark.parametrize("page", reference.PAGES)
 def test_generated_pages_are_current(page):
     assert read(page).splitlines() == reference.render(page).splitlines(), "run `make docs`"

@@ -21,7 +21,7 @@ from clusters.runtime.problem import Problem
 
 _MIN_WAIT_SECONDS = 0.001
 _STALLED_SECONDS = 1.0
-"""A timer of the election that is this late is logged."""
+"""A timer of the election that is this late is logged. The stall can have begun 0.5 s earlier."""
 _SLOW_SECONDS = 2.5
 """A Lease write that takes longer is reported."""
 _ATTEMPT_SECONDS = 10.0

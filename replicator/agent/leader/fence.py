@@ -1,4 +1,7 @@
-"""Holds back a leader's writes to its cluster until the Lease confirms that it still leads."""
+"""Holds back a leader's writes to its cluster until the Lease confirms that it still leads.
+
+A write that is already in flight can still arrive after a takeover. The successor corrects it.
+"""
 
 from __future__ import annotations
 
