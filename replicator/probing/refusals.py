@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from clusters.model import ServiceKey
 from replicator.probing.groups import ServicePort
+from replicator.probing.outage import is_fully_probed
 from replicator.probing.result import Result
 from replicator.probing.table import Table
 
@@ -44,7 +45,8 @@ def refusing_alone(
 
     A NetworkPolicy that rejects only the agent is likely to do so in every cluster, so refusals
     alone move no traffic. The services of ``before`` stay until a port accepts, because a rollout
-    or a change of leader leaves their pods without results for a while.
+    or a change of leader leaves their pods without results for a while. A service with a port
+    that probes cannot test is left out, because its clients may use only that port.
     """
     refused = _always_refused(table)
     suspects = {port.service for port in refused}
@@ -53,6 +55,7 @@ def refusing_alone(
         key
         for key in refusing | before
         if _ports_with_pods(table, key) and not _has_accepted(table, key)
+        if is_fully_probed(table, table.services[key])
         if any(_has_accepted(other, key) for other in others)
     )
 

@@ -5,7 +5,8 @@ import shutil
 import pytest
 
 from testbed.virtual.virtual_loop import in_virtual_time
-from tests.integration.client_view import clusters_in_use, follow, on_api_servers
+from testbed.world.kubernetes import KubeProxy
+from tests.integration.client_view import cluster_at, clusters_in_use, follow, on_api_servers
 
 
 @pytest.mark.parametrize("others", [[], ["web"]], ids=["alone", "beside a working service"])
@@ -65,3 +66,16 @@ async def test_refusing_pods_remain_a_last_resort(tmp_path):
         agents.deploy("north", pod="unready")
         await agents.clock.sleep(3)
         assert clusters_in_use(agents) == {"west"}
+
+
+@in_virtual_time
+async def test_a_refused_side_port_moves_no_clients_of_an_unprobed_port(tmp_path):
+    ports = ["statsd/UDP", "metrics/TCP"]
+    async with on_api_servers(tmp_path) as agents:
+        agents.deploy_everywhere("web")
+        agents.deploy("fjord", pod=None, ports=ports)
+        agents.deploy("west", ports=ports, target=9999)
+        agents.deploy("north", ports=ports)
+        await agents.settle(30)
+        backends = KubeProxy(agents.stores["fjord"]).backends("cart", "IPv4", "statsd")
+        assert {cluster_at(agents, address) for address, _ in backends} == {"west", "north"}
