@@ -2,6 +2,17 @@
 
 :mod:`clusters.runtime.codes` lists all names, including those of errors. A code without a rule here
 is a fault that is its own cause, and its producer gives the next step.
+
+To add a finding:
+
+1. Name its code in ``clusters/runtime/codes.py``, with the line for the reference. Start that line
+   with ``Warning:`` if the finding does not change the exit status.
+2. Declare its rule here. A code without a rule is a fault, and is its own cause.
+3. Return a ``Problem`` from a component that ``Health.problems`` asks, or derive a ``Finding`` from
+   the status document in :mod:`.findings`. Put the clusters, nodes and services in its fields,
+   because no logic may read the message.
+4. For a new ``Kind`` of cause, add a step to ``group`` in :mod:`.grouping`, after the causes that
+   can explain it, and its text to :mod:`.wording`.
 """
 
 from __future__ import annotations
