@@ -47,6 +47,8 @@ class Moves:
         drained = frozenset(
             [name for name, condition in inputs.conditions.items() if condition.drained]
         )
+        if inputs.only_cluster:
+            drained = frozenset()  # A drain does not move the clients of a single writer.
         self.newly_drained = drained - self.drained
         self.drained = drained
 

@@ -67,7 +67,7 @@ class Closing(NamedTuple):
     narrow: bool = False
     """The evidence does not show a dark zone or cluster, so nodes test for longer."""
     drain_after: float | None = None
-    """In an outage: the delay after which a drain also closes the connections that work."""
+    """In an outage: the delay after which a drain or a new writer closes working connections."""
 
     @property
     def parts(self) -> tuple[Closing, ...]:
@@ -167,8 +167,18 @@ def _rule(
     """
     if inputs.policy.keeps_connections:
         return Stay.EXEMPT
-    if part.reason is Reason.NOT_WRITER:
-        return Closing(0.0)  # A stock Redis client would keep a read-only connection for ever.
+    rule = _ordinary_rule(inputs, condition, part, published, risky=risky)
+    if part.reason is not Reason.NOT_WRITER:
+        return rule
+    # Connections that work must end too: a stock Redis client would keep a read-only one for ever.
+    if isinstance(rule, Closing) and rule.outage:
+        return rule._replace(drain_after=0.0)
+    return Closing(0.0)
+
+
+def _ordinary_rule(
+    inputs: Inputs, condition: Condition, part: ClusterRoute, published: Endpoint, *, risky: bool
+) -> Closing | Stay:
     if condition.probed.unreachable or published.zone in condition.probed.unreachable_zones:
         return Closing(
             0.0, outage=True, narrow=condition.probed.responsive or condition.probed.lossy

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from clusters.model import ExportedService
-from tests.replicator.connections.dispatching import Region
+from tests.replicator.connections.dispatching import DRAIN, Region
 
 OLD_PRIMARY = {"10.2.0.1"}
 
@@ -61,3 +61,38 @@ async def test_the_annotation_never_exempts_a_service(how):
     demote(east, how)
     east.publish(north=1)
     assert await east.closed() == set()
+
+
+async def beside_a_replica():
+    east = Region(single_writer="east")
+    east.publish(west=1, north=0)
+    await east.closed()
+    assert await east.closed(400) == set()
+    return east
+
+
+def causes(east):
+    """Return whether each order is for an outage, and whether it closes direct connections."""
+    return {(order.target.outage, bool(order.direct)) for order in east.document.orders}
+
+
+async def test_a_drain_keeps_the_direct_connections_to_a_replica():
+    east = await beside_a_replica()
+    east.decide(DRAIN)
+    await east.closed()
+    assert not any(order.direct for order in east.document.orders)
+
+
+async def test_an_outage_closes_the_silent_direct_connections_to_a_replica():
+    east = await beside_a_replica()
+    east.set_unreachable("west")
+    await east.closed()
+    assert causes(east) == {(True, True)}
+
+
+async def test_an_unreachable_former_writer_also_loses_the_connections_that_work():
+    east = await writing_to_west()
+    east.set_unreachable("west")
+    east.publish(north=1)
+    assert await east.closed() == OLD_PRIMARY
+    assert causes(east) == {(True, True), (False, True)}
