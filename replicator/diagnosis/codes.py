@@ -7,7 +7,7 @@ To add a finding:
 
 1. Name its code in ``clusters/runtime/codes.py``, with the line for the reference. Start that line
    with ``Warning:`` if the finding does not change the exit status.
-2. Declare its rule here. A code without a rule is a fault, and is its own cause.
+2. Declare its rule here.
 3. Return a ``Problem`` from a component that ``Health.problems`` asks, or derive a ``Finding`` from
    the status document in :mod:`.findings`. Put the clusters, nodes and services in its fields,
    because no logic may read the message.
