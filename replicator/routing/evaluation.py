@@ -268,7 +268,8 @@ class Evaluation:
 
         They are the ones that the policy would choose without the local cluster. If no healthy
         cluster exists, kube-proxy gets one that might still answer, but never one that is drained
-        or has weight 0. Envoy uses the fallback beside working pods, so it gets no such cluster.
+        or has weight 0. Envoy uses the fallback beside working pods, so it gets none that probes
+        distrust.
         """
         for demand in self.demands:
             remote = {
@@ -277,7 +278,8 @@ class Evaluation:
                 if name != self.inputs.local and has_only(rank, _FALLBACK_FAULTS)
             }
             if self.inputs.ready_only:
-                fit = *self._clean(demand, remote), *self._doubted_for_other_ports(demand, remote)
+                ranks = self._ignoring_staleness(remote)
+                fit = *self._clean(demand, ranks), *self._doubted_for_other_ports(demand, ranks)
                 remote = {name: remote[name] for name in fit}
             limit = self._ready_limit(demand, remote)
             uses_terminating = not self.terminating.isdisjoint(demand.groups)
@@ -287,6 +289,13 @@ class Evaluation:
             selected = select(self.tiers, candidates, demand.ready, self.inputs.policy.min_ready)
             demand.add_groups_to(self.fallback, selected)
         self.fallback -= self.on
+
+    def _ignoring_staleness(self, ranks: dict[str, int]) -> dict[str, int]:
+        """Return ``ranks`` with the clusters whose only fault is staleness counted as usable."""
+        return {
+            name: Rank.USABLE if rank == Rank.LOSSY and not self.inputs.probed(name).lossy else rank
+            for name, rank in ranks.items()
+        }
 
     def _doubted_for_other_ports(self, demand: Demand, ranks: dict[str, int]) -> Iterator[str]:
         """Yield the clusters that serve a port, and fail probes only on others or in one family."""

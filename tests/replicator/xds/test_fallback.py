@@ -22,6 +22,14 @@ from tests.clusters.makers import CART, entry, slice_of
 from tests.support.routing_harness import WEB, RoutingHarness, unreachable_in
 
 PULLED = pytest.mark.parametrize("output", [Output.XDS, Output.DISCOVERY])
+UNTRUSTED = {
+    "no route": DataPath(cause=Cause.NO_ANSWER, unanswered=True),
+    "service never answered": DataPath(
+        Reachability.REACHABLE, verdicts={VerdictScope(service=CART): Verdict()}
+    ),
+    "packet loss": DataPath(Reachability.REACHABLE, loss=Loss(50, severe=True)),
+    "recovering": DataPath(Reachability.UNREACHABLE, recovering=True),
+}
 
 
 def cluster_east(fallback="auto", spec=None, **annotations):
@@ -83,16 +91,7 @@ def test_cluster_in_which_the_service_fails_probes_is_no_fallback():
     assert served(east) == {"east": 0}
 
 
-@pytest.mark.parametrize(
-    "path",
-    [
-        DataPath(cause=Cause.NO_ANSWER, unanswered=True),
-        DataPath(Reachability.REACHABLE, verdicts={VerdictScope(service=CART): Verdict()}),
-        DataPath(Reachability.REACHABLE, loss=Loss(50, severe=True)),
-        DataPath(Reachability.UNREACHABLE, recovering=True),
-    ],
-    ids=["no route", "service never answered", "packet loss", "recovering"],
-)
+@pytest.mark.parametrize("path", UNTRUSTED.values(), ids=UNTRUSTED)
 def test_cluster_that_probes_do_not_trust_is_no_fallback(path):
     east = cluster_east()
     east.router.set_paths({"west": path})
@@ -207,3 +206,29 @@ def test_route_counts_the_fallback_endpoints_of_each_cluster_separately():
     east.publish(west=3, north=1)
     parts = east.router.route(CART, Output.XDS).clusters
     assert {name: one.fallback for name, one in parts.items()} == {"east": 0, "west": 3, "north": 1}
+
+
+def beside_stale_west(**annotations):
+    east = cluster_east(**annotations)
+    east.heard["west"] = east.clock.monotonic()
+    for _ in range(70):
+        east.settle(1)
+    assert "west" in east.router.stale_since()
+    return east
+
+
+@pytest.mark.parametrize("affinity", ["local", "none"])
+def test_stale_cluster_stays_the_fallback_if_it_is_the_only_backup(affinity):
+    east = beside_stale_west(failover="west", affinity=affinity)
+    assert served(east) == {"east": 0, "west": 1}
+
+
+def test_stale_cluster_is_no_fallback_beside_a_healthy_backup():
+    assert served(beside_stale_west()) == {"east": 0, "north": 1}
+
+
+@pytest.mark.parametrize("path", UNTRUSTED.values(), ids=UNTRUSTED)
+def test_stale_cluster_that_probes_do_not_trust_is_no_fallback(path):
+    east = beside_stale_west(failover="west")
+    east.router.set_paths({"west": path})
+    assert served(east) == {"east": 0}
