@@ -35,6 +35,8 @@ _DISPLACED = "other pods took the endpoint's place under an unchanged weight"
 _UNUSED = "the route has never used the endpoint"
 _SUSPENDED = "an internal error prevents their closing; see `replicator doctor`"
 _NOT_MOVED = "no traffic was moved away from the endpoint"
+NEEDS_NO_ORDER = frozenset({_UNUSED, _NOT_MOVED})
+"""The results of :meth:`Ledger.why_open` for an endpoint that has no clients to move."""
 
 
 @dataclass(slots=True)

@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol, TypeVar
 from clusters.model import Endpoint, ServiceKey
 from replicator.connections.backends import decide, outlets
 from replicator.connections.direct import ANY_PORT
+from replicator.connections.ledger import NEEDS_NO_ORDER
 from replicator.controllers.router import Router
 from replicator.node_agent.flows import Socket
 from replicator.node_agent.report import CLIENTS_RETURN, Report
@@ -75,6 +76,8 @@ class _Decided(NamedTuple):
     backends: dict[Socket, tuple[str, Closing | Stay]]
     members: dict[str, set[str]]
     """By cluster: the hostnames that stay in DNS."""
+    writer: str
+    """The cluster of the service's single writer; empty if it has none."""
 
 
 class Tally:
@@ -189,7 +192,11 @@ class Tally:
             closed |= verdict is not None
         if is_local or not closed:
             return group(first, _LOCAL if is_local else _UNLISTED_PORT)
-        return group(first, stay or self._why_open(keys, address, is_direct=True))
+        why = stay or self._why_open(keys, address, is_direct=True)
+        is_replica = any(
+            decided.writer not in {"", listing.cluster} for listing, decided in decisions
+        )
+        return group(first, why, awaited=not (is_replica and why in NEEDS_NO_ORDER))
 
     def _decide(self, key: ServiceKey, output: Output) -> _Decided:
         if (key, output) not in self._decided:
@@ -205,5 +212,5 @@ class Tally:
                 for name in preview.inputs.members
                 if not preview.inputs.conditions.get(name, HEALTHY).removes_members
             }
-            self._decided[key, output] = _Decided(backends, members)
+            self._decided[key, output] = _Decided(backends, members, preview.inputs.only_cluster)
         return self._decided[key, output]

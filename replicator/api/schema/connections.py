@@ -14,7 +14,8 @@ class OpenConnections(TypedDict):
 
     ``cluster`` is null if no cluster lists the endpoint. ``stay`` says why the connections stay
     open, and is null if node agents close them after their delay. ``awaited`` is false for those
-    that no drain ends or waits for: to members of a database, and to ports that no service lists.
+    that no drain ends or waits for: to members of a database, directly to a single writer's
+    replicas, and to ports that no service lists.
     """
 
     service: str

@@ -309,3 +309,29 @@ async def test_a_count_says_that_a_direct_connection_to_a_standby_stays(east):
     await restart_pods(region)
     east.nodes["a"].table = [flow(POD)]
     assert await east.rows("west") == [("west", 1, "no traffic was moved away from the endpoint")]
+
+
+@pytest.mark.parametrize("is_new", [False, True], ids=["old pod", "new pod"])
+async def test_a_drain_does_not_wait_for_the_direct_connections_to_a_replica(cluster_of, is_new):
+    east = await cluster_of(single_writer="east")
+    await east.region.closed(400)
+    drain(east.region)
+    await east.region.closed()
+    if is_new:
+        east.region.publish(west=3)
+    replica = east.region.remote["west"][-1].address, 8080
+    east.nodes["a"].table = [flow(replica, replica)]
+    [row] = (await east.count("west"))["items"]
+    assert row["stay"]
+    assert not row["awaited"]
+
+
+async def test_a_drain_waits_for_a_replica_whose_other_service_closes_its_connections(cluster_of):
+    east = await cluster_of(single_writer="east")
+    add_peers(east.region, affinity="none")
+    await direct(east.region, 400)
+    drain(east.region)
+    assert await direct(east.region) == WEST
+    east.nodes["a"].table = [flow(POD)]
+    [row] = (await east.count("west"))["items"]
+    assert (row["stay"], row["awaited"]) == (None, True)
