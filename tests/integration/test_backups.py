@@ -77,6 +77,15 @@ async def test_a_closed_port_of_a_backup_warns_only_if_the_local_pods_serve_it(w
     assert await states(world) == ({} if HOME in refusing else {("no_backup", "shop/cart"): 1})
 
 
+@on_clusters(2)
+async def test_a_service_that_is_not_probed_keeps_a_backup_that_drops_probes(world):
+    world.deploy("cart", {HOME: 2, "c1": 2}, {"probe": "false"})
+    world.deploy("pay", {HOME: 2, "c1": 2})
+    world.unprobed.add("c1")
+    await world.begin(settle=30)
+    assert await states(world) == {("no_backup", "shop/pay"): 1}
+
+
 @pytest.mark.slow
 @on_clusters(12)
 async def test_a_port_that_is_closed_everywhere_is_not_compared_for_each_pair_of_clusters(world):

@@ -35,6 +35,7 @@ from replicator.agent.views.traces import Survey, failover_obstacle, trace_of
 from replicator.diagnosis.steps import Step, Trace
 from replicator.routing.doubts import Doubt
 from replicator.routing.faults import has_fault
+from replicator.routing.impact import needed_clusters
 from replicator.routing.model import Cause, Reason, Route, RouteOutcome, Summary
 from replicator.routing.uses import Use
 
@@ -220,7 +221,13 @@ class ServiceStates:
         usable = {*route.active, *route.standby, *route.reserves}
         if len(usable) == 1 and not route.unfit:
             return False
-        return bool(self._doubts.needed(key, route, usable))
+        if not self._doubts.needed(key, route, usable):
+            return False
+        # A policy may drop all probes to a cluster. Its unprobed services must not alert for that.
+        unverified = filter(self._is_unverified, usable)
+        unprobed = {name for name in unverified if not self._reader.is_probed(name, key)}
+        working = unprobed | self._doubts.fit(key, usable, route.active)
+        return bool(needed_clusters(route.active, working, route.providers))
 
     def _needs_trace(self, key: ServiceKey) -> bool:
         """Rule out the services whose state is known, and those that are scaled to zero."""
