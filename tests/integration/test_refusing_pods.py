@@ -79,3 +79,21 @@ async def test_a_refused_side_port_moves_no_clients_of_an_unprobed_port(tmp_path
         await agents.settle(30)
         backends = KubeProxy(agents.stores["fjord"]).backends("cart", "IPv4", "statsd")
         assert {cluster_at(agents, address) for address, _ in backends} == {"west", "north"}
+
+
+@in_virtual_time
+async def test_a_refused_side_port_moves_no_clients_of_mysql(tmp_path):
+    ports = ["db/TCP", "metrics/TCP"]
+    async with on_api_servers(tmp_path) as agents:
+        agents.deploy_everywhere("web")
+        agents.deploy("fjord", pod=None, ports=ports)
+        agents.deploy("west", ports=ports, target=9999)
+        agents.deploy("north", ports=ports)
+        for cluster in ("west", "north"):
+            store = agents.stores[cluster]
+            manifest = store.get("EndpointSlice", "shop", "cart-ipv4")
+            database, metrics = manifest["ports"]
+            store.put(manifest | {"ports": [database | {"port": 3306}, metrics]})
+        await agents.settle(30)
+        backends = KubeProxy(agents.stores["fjord"]).backends("cart", "IPv4", "db")
+        assert {cluster_at(agents, address) for address, _ in backends} == {"west", "north"}
