@@ -1,7 +1,6 @@
 """The gauge ``replicator_service_state``. ``tests/e2e/test_alerted_clients.py`` has the alerts."""
 
 import shutil
-from cProfile import Profile
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -13,6 +12,7 @@ from replicator.routing.model import Output
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
 from tests.support.clustersets import declare_admin_port, on_clusters, states
+from tests.support.work import own_calls
 
 
 def make_unready(world, cluster, service):
@@ -40,9 +40,9 @@ async def test_problem_in_the_last_of_a_thousand_services_is_named(world):
 def most_calls_in_a_step(steps):
     most, is_done = 0, False
     while not is_done:
-        with Profile() as profile:
+        with own_calls() as work:
             is_done = next(steps, "done") == "done"
-        most = max(most, sum(one.callcount for one in profile.getstats()))
+        most = max(most, work.calls)
     return most
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from cProfile import Profile
 from pathlib import Path
 
 import pytest
 
 from testbed.virtual.agent_harness import AgentHarness
+from tests.support.work import own_calls
 
 SHADOW = {"mode": "shadow", "path": "../mesa/target", "canary": ()}
 
@@ -80,9 +80,9 @@ async def test_listing_shadow_differences_takes_under_100_function_calls_per_row
     shadow = agents["tundra"].views.explanations.shadow
     await agents.until(lambda: len([*shadow()]) == 400)
 
-    with Profile() as profile:
+    with own_calls() as work:
         rows = [*shadow()]
-    assert sum(one.callcount for one in profile.getstats()) < 100 * len(rows)
+    assert work.calls < 100 * len(rows)
     reasons = {row["address"]: row["reason"] for row in rows if row["side"] == "theirs"}
     assert sorted(reasons) == sorted(former)
     assert all(why.startswith(f"fjord removed {one} of") for one, why in reasons.items())

@@ -3,9 +3,6 @@
 The tests count function calls, which do not depend on the load of the machine.
 """
 
-import cProfile
-import pstats
-
 import pytest
 
 from clusters.model import Endpoint, Endpoints, Port
@@ -15,15 +12,16 @@ from replicator.companions.index import ServicePort
 from replicator.companions.planner import with_node_ports
 from replicator.routing.uses import served_uses
 from tests.support.routing_harness import RoutingHarness
+from tests.support.work import own_calls
 
 ANNOTATIONS = 9000
 """About as many as fit into the API server's limit of 256 KiB."""
 
 
 def calls(work, *arguments):
-    with cProfile.Profile() as profile:
+    with own_calls() as counted:
         work(*arguments)
-    return pstats.Stats(profile).total_calls
+    return counted.calls
 
 
 def named(pattern, count=ANNOTATIONS):

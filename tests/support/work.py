@@ -1,5 +1,6 @@
 """Measure or limit the work of a block in calls, memory and CPU time, which waiting cannot add."""
 
+import gc
 import signal
 import sys
 import tracemalloc
@@ -32,6 +33,28 @@ def measure_work():
         sys.setprofile(former)
         work.peak_bytes = tracemalloc.get_traced_memory()[1]
         tracemalloc.stop()
+
+
+@contextmanager
+def own_calls(events=frozenset({"call", "c_call"})):
+    """Count the calls that the block itself makes, for comparisons of small numbers.
+
+    A profiler also counts the garbage collector's callbacks and finalizers, and from Python 3.12 on
+    the calls of other threads, such as that of xdist.
+    """
+    work, former, was_collecting = Work(), sys.getprofile(), gc.isenabled()
+
+    def count(_frame, event, _argument):
+        work.calls += event in events
+
+    gc.disable()
+    sys.setprofile(count)
+    try:
+        yield work
+    finally:
+        sys.setprofile(former)
+        if was_collecting:
+            gc.enable()
 
 
 @contextmanager

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from cProfile import Profile
 
 import pytest
 
@@ -26,6 +25,7 @@ from tests.clusters.makers import CART, HTTP, entry, object_of, slice_of
 from tests.support.clock import FakeClock
 from tests.support.replica_mesh import ReplicaMesh
 from tests.support.routing import planner_of, writer_of
+from tests.support.work import own_calls
 
 SMALL, LARGE = 200, 800
 """Endpoints of the service."""
@@ -92,13 +92,11 @@ class Pipeline:
 
     async def count(self, name: str, work: Callable[[], Awaitable[object] | None]) -> None:
         """Run one stage and record its number of calls."""
-        profile = Profile()
-        profile.enable()
-        waiting = work()
-        if waiting is not None:
-            await waiting
-        profile.disable()
-        self.calls[name] = sum(found.callcount for found in profile.getstats())
+        with own_calls() as counted:
+            waiting = work()
+            if waiting is not None:
+                await waiting
+        self.calls[name] = counted.calls
 
     async def change(self, *, ready: bool) -> None:
         """Change one endpoint and run every stage."""

@@ -6,9 +6,7 @@ Cost is the number of Python function calls. A pass over all endpoints in C is n
 from __future__ import annotations
 
 from collections.abc import Callable
-from cProfile import Profile
 from dataclasses import replace
-from types import CodeType
 
 import pytest
 
@@ -33,6 +31,7 @@ from testbed.signers import FakeSigner
 from tests.clusters.makers import CART, entry, slice_of
 from tests.support.clock import FakeClock
 from tests.support.routing import FakeRemoteView, StaticCluster, planner_of
+from tests.support.work import own_calls
 
 SMALL, LARGE, SLICE = 1_000, 10_000, 100
 MAX_GROWTH = 2.0
@@ -41,9 +40,9 @@ MAX_GROWTH = 2.0
 
 def count_calls(work: Callable[[], object]) -> int:
     """Return the number of Python function calls that ``work`` makes."""
-    profile = Profile()
-    profile.runcall(work)
-    return sum(one.callcount for one in profile.getstats() if isinstance(one.code, CodeType))
+    with own_calls({"call"}) as counted:
+        work()
+    return counted.calls
 
 
 def address(number: int) -> str:

@@ -3,7 +3,6 @@
 The planner and the writer are real. ``test_write_scheduling.py`` stops scripted plans.
 """
 
-from cProfile import Profile
 from dataclasses import replace
 
 import pytest
@@ -16,6 +15,7 @@ from replicator.origins.decisions import Subject
 from tests.clusters.makers import CART
 from tests.support.routing import writer_of
 from tests.support.routing_harness import NETWORKS, WEB, RoutingHarness
+from tests.support.work import own_calls
 
 SLICE = 100
 
@@ -77,10 +77,10 @@ async def outpaced(pods, **given):
     places = (at * SLICE + step for step in range(SLICE) for at in range(slices))
     rollout.replace_pods(*(next(places) for _ in range(slices)))
     rollout.during_write = lambda _: rollout.replace_pods(next(places), next(places))
-    with Profile() as profile:
+    with own_calls() as work:
         while len(rollout.written) < 32:
             await rollout.write_one_plan()
-    calls = sum(one.callcount for one in profile.getstats())
+    calls = work.calls
     return rollout.plans / len(rollout.written), calls / len(rollout.written)
 
 

@@ -1,6 +1,5 @@
 """The probe targets of a large service, of which the reader compares only the changed endpoints."""
 
-from cProfile import Profile
 from dataclasses import replace
 from random import Random
 from types import SimpleNamespace
@@ -12,6 +11,7 @@ from replicator.probing import reader as reader_module
 from replicator.probing.reader import Reader
 from replicator.probing.recovery import Phase
 from replicator.probing.table import Table
+from tests.support.work import own_calls
 
 CART = ServiceKey("shop", "cart")
 HTTP, ADMIN = Port("http", 8080), Port("admin", 9090)
@@ -53,10 +53,10 @@ class Published:
 def calls_for_a_replaced_pod(size):
     published = Published(map(pod, range(size)))
     published.put(5, pod(size + 1))
-    with Profile() as profile:
+    with own_calls() as work:
         published.read()
     assert (pod(size + 1).address, 8080) in {one[:2] for one in published.targets()}
-    return sum(one.callcount for one in profile.getstats())
+    return work.calls
 
 
 def test_a_replaced_pod_takes_as_many_calls_in_a_service_of_ten_times_the_size():

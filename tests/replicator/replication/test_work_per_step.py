@@ -7,7 +7,6 @@ cannot see a single C call that walks a whole table, such as a dictionary resize
 from __future__ import annotations
 
 from collections.abc import Callable
-from cProfile import Profile
 from typing import TypeVar
 
 import pytest
@@ -22,6 +21,7 @@ from replicator.replication.receiving import PendingChanges
 from replicator.replication.sending import CHUNK_BYTES
 from replicator.replication.tombstones import Acknowledged, new_floor
 from testbed.signers import FakeSigner, FakeVerifier
+from tests.support.work import own_calls
 
 pytestmark = pytest.mark.extended
 
@@ -37,9 +37,9 @@ T = TypeVar("T")
 
 def calls(work: Callable[[], T]) -> tuple[int, T]:
     """Return the number of calls that ``work`` makes, and its result."""
-    profile = Profile()
-    result = profile.runcall(work)
-    return sum(entry.callcount for entry in profile.getstats()), result
+    with own_calls() as counted:
+        result = work()
+    return counted.calls, result
 
 
 def endpoint_entry(number: int, turn: int) -> tuple[bytes, int, bytes]:
