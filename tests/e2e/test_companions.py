@@ -296,7 +296,7 @@ async def test_a_new_agent_keeps_all_ports_and_restores_a_companion_deleted_mean
         found = await hub.api.get(
             f"/api/v1/namespaces/{SYSTEM}/configmaps/replicator-hub-node-ports"
         )
-        return b64decode(*found["binaryData"].values()).decode()
+        return b64decode(found["binaryData"]["node-ports.v1.json"]).decode()
 
     await eventually(stored, lambda text: f"{name}-2" in text)
     async with edge.recording(name) as seen, edge.recording(f"{name}-2") as seen_too:
