@@ -47,13 +47,17 @@ async def test_doctor_names_lost_annotations_until_they_are_set_again(programs, 
         await hub.api.delete(f"{SERVICES}/cart")
         await hub.deploy("cart", affinity="")
         status = await hub.doctor(
-            f"annotate serviceimport pay {AFFINITY}=local",
             f"annotate service {paths[0].rpartition('/')[2]} {SCHEME}=VALUE",
             f"annotate service check {SCHEME}=VALUE",
             f"annotate service cart {AFFINITY}=local replicator.dev/global=true",
             f"annotate node new {ADDRESS}=ADDRESS",
         )
         assert status == 0
+        # The agent restores the policy of a ServiceImport itself.
+        [recreated] = await hub.api.wait_for(
+            imports_in(), bool, what="pay is imported", query=by_name("pay")
+        )
+        assert recreated["metadata"]["annotations"][AFFINITY] == "local"
 
         settings += [
             (NODES, by_name("new"), ADDRESS, "100.64.0.9"),
