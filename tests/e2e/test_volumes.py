@@ -48,7 +48,7 @@ async def test_an_unmounted_subdirectory_with_a_recent_stray_file_stays_publishe
         (team / "pay.yaml").write_text(manifest("10.1.0.9", name="pay", service="pay"))
         await eventually(lambda: "10.1.0.9" in clusters.imported("west"))
         await output("umount", "--lazy", team)
-        status, _ = await reported(EAST, "doctor", "remove it if it is empty on purpose")
+        status, _ = await reported(EAST, "doctor", f"{team} has no manifests")
         (team / ".lock").touch()
         clusters.export("east", "10.1.0.2")
         await eventually(lambda: "10.1.0.2" in clusters.imported("west"))
