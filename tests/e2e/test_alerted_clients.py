@@ -365,9 +365,14 @@ def test_main_port_that_dies_beside_a_working_one_warns(play, options):
 
 
 @slow
-@pytest.mark.parametrize(("pods", "seconds"), [("/ab/", 300), ("ab/ab/", 900)])
-def test_port_that_closes_briefly_or_only_in_a_backup_fires_nothing(play, pods, seconds):
-    assert play({"pay": pods}, closing(9100, seconds), minutes=13).alerts == []
+def test_port_that_closes_briefly_fires_nothing(play):
+    assert play({"pay": "/ab/"}, closing(9100, 300), minutes=13).alerts == []
+
+
+@slow
+def test_port_that_closes_only_in_a_backup_warns_and_does_not_page(play):
+    story = play({"pay": "ab/ab/"}, closing(9100), minutes=13)
+    assert (warnings_of(story), story.pages) == ({("no_backup", "shop/pay")}, [])
 
 
 @slow

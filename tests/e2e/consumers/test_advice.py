@@ -259,7 +259,11 @@ async def test_a_drain_is_offered_only_once_all_members_crash(fjord, mesa, name,
     await fjord.start_pod(name, 3, LOCAL)
     await mesa.deploy(name, *remote, **spec)
     await fjord.routes(name, LOCAL, *remote)
-    await eventually(lambda: probed.issuperset(remote))
+    # Without another working pod, the whole cluster would seem down, and no drain be offered.
+    bystander = "10.40.0.4"
+    await fjord.deploy(f"{name}-2", affinity="none")
+    await mesa.deploy(f"{name}-2", bystander, affinity="none")
+    await eventually(lambda: probed >= {*remote, bystander})
 
     async def doctor(words):
         done = await eventually(
@@ -270,7 +274,7 @@ async def test_a_drain_is_offered_only_once_all_members_crash(fjord, mesa, name,
     stack.enter_context(crashed(REMOTE))
     assert await doctor("repair shop/member-0 ") == set()
     stack.enter_context(crashed(*remote))
-    [command] = await doctor("removes their names")
+    [command] = await doctor("remove their names")
     await fjord.decide(*command.split())
     stack.push_async_callback(fjord.decide, *f"un{command}".split())
     await fjord.routes(name, LOCAL, unlisted=remote)
