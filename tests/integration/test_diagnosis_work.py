@@ -84,8 +84,7 @@ async def test_views_and_checks_take_short_steps_and_hints_name_the_meant_servic
         await agents.settle(2)
         with counted_steps(monkeypatch) as steps:
             await agents.settle(6)
-            asyncio.get_running_loop().call_soon(agents["fjord"].views.metrics)
-            await agents.settle(0.1)
+            await asyncio.create_task(agents["fjord"].views.scrape())
         longest = {"periodic checks and metrics": max(steps)}
         client = AgentClient(parse_address(agents.address("fjord")), patience=900)
         for path in paths():
