@@ -10,7 +10,7 @@ import pytest
 
 from testbed.install import node_agents, outages, workload
 from testbed.install.clusters import RECOVERY, in_parallel
-from testbed.install.databases import members, valkey
+from testbed.install.databases import clients, members, valkey
 from testbed.install.databases.members import VALKEY
 from testbed.waiting import wait_for
 
@@ -20,6 +20,8 @@ IN_FLIGHT = 2
 """Seconds after a cut in which a reply can be the old primary's. No election is that quick."""
 BESIDE = 10
 """Seconds for which the old primary stays Ready after its region is in use again."""
+USUAL_PORTS = range(32768, 61000)
+UNUSED_PORTS = (range(first, first + 100) for first in itertools.count(10000, 100))
 
 
 @pytest.fixture(scope="module")
@@ -30,12 +32,21 @@ def everywhere(deployed):
         yield list(deployed.values())
 
 
-def lost_in_an_outage(clusters):
+def use_source_ports(clusters, ports):
+    in_parallel(lambda one: clients.use_source_ports(one, VALKEY.namespace, ports), clusters)
+
+
+def lost_in_an_outage(clusters, *, reuses_ports=False):
     """Cut off the primary's region, and let it return with that primary still Ready.
 
     Returns the writes of the other regions that were acknowledged after the election, and lost.
+
+    For two minutes, conntrack remembers where each unanswered connection went, and a new one from
+    the same source port bypasses kube-proxy's rules. The kernel would reuse such a port by chance,
+    so ``reuses_ports`` decides whether the clients do.
     """
     old, healthy = primary_and_replicas(clusters)
+    use_source_ports(healthy, next(UNUSED_PORTS))
     with ExitStack() as stack:
         writers = [
             stack.enter_context(valkey.writing(cluster, keeps_connection=keeps))
@@ -49,6 +60,8 @@ def lost_in_an_outage(clusters):
                 for writer in writers:
                     writer.settle()
                 assert not any(workload.uses(cluster, old) for cluster in healthy)
+                if not reuses_ports:
+                    use_source_ports(healthy, USUAL_PORTS)
             wait_for(
                 lambda: all(workload.uses(cluster, old) for cluster in healthy),
                 "the region to be in use again",
@@ -59,6 +72,7 @@ def lost_in_an_outage(clusters):
             assert valkey.is_ready(old)
         assert valkey.settled_primary(clusters) == new
         lost = set().union(*(valkey.lost_orders(writer, since, new) for writer in writers))
+    use_source_ports(healthy, USUAL_PORTS)
     sys.stdout.write(f"{new.name} succeeded {old.name}: {len(lost)} writes lost\n")
     return lost
 
@@ -92,6 +106,17 @@ def test_the_same_outage_loses_writes_if_the_service_may_have_several_writers(ev
             assert lost_in_an_outage(everywhere)
     finally:
         set_single_writer(everywhere, "true")
+
+
+def test_without_node_agents_a_reused_source_port_reaches_the_old_primary(everywhere):
+    with valkey.writable_alone(everywhere):
+        assert lost_in_an_outage(everywhere, reuses_ports=True)
+
+
+@pytest.mark.usefixtures("with_node_agents")
+def test_node_agents_keep_a_reused_source_port_from_the_old_primary(everywhere):
+    with valkey.writable_alone(everywhere):
+        assert lost_in_an_outage(everywhere, reuses_ports=True) == set()
 
 
 def test_an_isolated_primary_fails_the_guides_probe_and_refuses_writes(everywhere):

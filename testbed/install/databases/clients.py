@@ -100,6 +100,13 @@ def in_pod(cluster: Cluster, namespace: str) -> list[str]:
     return ["nsenter", *namespaces, target, "env", "--ignore-environment", "PATH=/usr/bin"]
 
 
+def use_source_ports(cluster: Cluster, namespace: str, ports: range) -> None:
+    """Give the clients' new connections these source ports, even those in TIME_WAIT."""
+    target = f"--target={cluster.pod_pid(namespace, 'pod/clients')}"
+    settings = f"net.ipv4.ip_local_port_range={ports[0]} {ports[-1]}", "net.ipv4.tcp_tw_reuse=1"
+    cluster.run("nsenter", "--net", target, "sysctl", "--write", *settings)
+
+
 @contextmanager
 def running(cluster: Cluster, namespace: str, kind: str, *targets: str) -> Iterator[Client]:
     """Run a client during the block, which begins once its requests succeed."""
