@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from difflib import SequenceMatcher, get_close_matches
 from enum import StrEnum
+from functools import lru_cache
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -305,15 +306,19 @@ def _other_warnings(annotations: Mapping[str, str]) -> Iterator[Remark]:
             message = f"Annotation {name} has the invalid value {annotations[name][:80]!r}"
             yield Remark(reason, f"{message}; set it to true or false. Using false.")
     for name in islice(filter(_is_unknown, annotations), MOST_TYPOS):
-        for meant in get_close_matches(
-            name.removeprefix(PREFIX).lower(), _NAMES, n=1, cutoff=_SIMILAR
-        ):
+        if meant := _closest_name(name):
             message = f"Annotation {name[:80]!r} is unknown. Rename it to {PREFIX}{meant}."
             yield Remark("UnknownAnnotation", message)
     for name in _failover_candidates(annotations):
         if not name.startswith(PREFIX) and _similarity_to_failover(name) >= _SIMILAR:
             message = f"Annotation {name[:80]!r} is unknown. Rename it to {FAILOVER}."
             yield Remark("UnknownAnnotation", message)
+
+
+@lru_cache(maxsize=256)  # Each route of a service reads its annotations again.
+def _closest_name(key: str) -> str | None:
+    matches = get_close_matches(key.removeprefix(PREFIX).lower(), _NAMES, n=1, cutoff=_SIMILAR)
+    return matches[0] if matches else None
 
 
 def _is_unknown(name: str) -> bool:

@@ -167,7 +167,8 @@ def with_members(inputs: Inputs, route: Route, previous: Summary | None, now: fl
     if unmovable.issuperset(route.summary.active):
         summary = _without_failover(summary, unmovable)
     since = previous.since if previous and _state(previous) == _state(summary) else now
-    return replace(route, clusters=clusters, summary=replace(summary, since=since))
+    memory = summary.memory.with_clients_in(summary.active, summary.causes)
+    return replace(route, clusters=clusters, summary=replace(summary, since=since, memory=memory))
 
 
 def _restored(inputs: Inputs, name: str, part: ClusterRoute) -> ClusterRoute:

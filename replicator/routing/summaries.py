@@ -71,7 +71,7 @@ def summarize(
         unfit=unfit,
         writer=inputs.writer,
         prefers_remote=inputs.policy.affinity is Affinity.REMOTE,
-        memory=memory,
+        memory=memory.with_clients_in(active, causes),
     )
 
 
