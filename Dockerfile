@@ -1,9 +1,9 @@
 # The agent and CLI. The image runs as a non-root user and supports a read-only root filesystem.
-# BASE is any image with Python 3.11 or later and its venv module.
+# BASE is any image with Python 3.14 or later and its venv module.
 ARG BASE=default
 
 # Dependabot updates only an image that a FROM line names.
-FROM python:3.13-slim AS default
+FROM python:3.14-slim AS default
 
 FROM ${BASE} AS build
 WORKDIR /build

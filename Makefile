@@ -13,7 +13,7 @@ MCS_SUITE ?=
 BIN := $(VENV)/bin
 PY := "$(BIN)/python"
 STAMP := $(VENV)/.made
-LOCK := uv pip compile pyproject.toml --extra xds --universal --python-version 3.11 --no-annotate --quiet \
+LOCK := uv pip compile pyproject.toml --extra xds --universal --python-version 3.14 --no-annotate --quiet \
   --no-emit-index-url --no-emit-find-links \
   --custom-compile-command "make lock"
 
@@ -29,10 +29,10 @@ help: ## List the targets
 
 $(STAMP): pyproject.toml requirements-dev.lock
 	@command -v "$(PYTHON)" >/dev/null 2>&1 || { \
-	  echo "make: $(PYTHON) not found; install Python 3.11 or later, or run make PYTHON=/path/to/python3.11" >&2; \
+	  echo "make: $(PYTHON) not found; install Python 3.14 or later, or run make PYTHON=/path/to/python3.14" >&2; \
 	  exit 1; }
-	@"$(PYTHON)" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
-	  echo "make: $(PYTHON) is older than Python 3.11; select a newer one with make PYTHON=python3.11" >&2; \
+	@"$(PYTHON)" -c 'import sys; sys.exit(sys.version_info < (3, 14))' || { \
+	  echo "make: $(PYTHON) is older than Python 3.14; select a newer one with make PYTHON=python3.14" >&2; \
 	  exit 1; }
 	@"$(PYTHON)" -c 'import ensurepip, venv' || { \
 	  echo "make: $(PYTHON) cannot create virtual environments; install the venv module (Debian: python3-venv)" >&2; \
@@ -63,7 +63,7 @@ endif
 test-all: $(STAMP) ## Run all tests except e2e, with more examples and long simulations
 	$(PY) -m pytest -n auto -m "not e2e" --hypothesis-profile=thorough $(ARGS)
 
-coverage: ## Run the quick and extended tests, and enforce coverage (faster from Python 3.12 on)
+coverage: ## Run the quick and extended tests, and enforce coverage
 	$(MAKE) test COVERAGE=yes
 
 check: $(STAMP) ## Check style, types and import layers

@@ -41,7 +41,7 @@ def _git(*words: str) -> str | None:
     command = ["git", "-C", str(_ROOT), *words]
     try:
         answer = subprocess.run(command, check=True, capture_output=True, text=True)  # noqa: S603
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
     return answer.stdout.strip()
 

@@ -116,6 +116,6 @@ def namespaces() -> Iterator[Namespaces | None]:
     with contextlib.ExitStack() as stack:
         try:
             network = Namespaces(stack)
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             network = None
         yield network

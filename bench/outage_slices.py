@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from threading import Event
-from typing import TypeVar
 
 import yaml
 
@@ -20,7 +19,6 @@ from testbed.kube.api import Api, Object
 from .kubernetes import concurrently
 from .usage import Usage
 
-T = TypeVar("T")
 _STOP_POLL_SECONDS = 0.25
 
 
@@ -66,7 +64,7 @@ def write(local: Cluster, slices: Iterable[Object]) -> None:
     _in_thread(put_all())
 
 
-def _in_thread(work: Coroutine[object, object, T]) -> T:
+def _in_thread[T](work: Coroutine[object, object, T]) -> T:
     """The benchmark blocks the event loop of its own thread."""
     with ThreadPoolExecutor() as pool:
         return pool.submit(asyncio.run, work).result()

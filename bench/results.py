@@ -69,7 +69,7 @@ class Results:
         """Report a scenario that cannot be completed, and let the others run."""
         try:
             yield
-        except (AssertionError, BuildError, OSError):
+        except AssertionError, BuildError, OSError:
             self.aborted.append(name)
             sys.stderr.write(f"{name} was aborted:\n{traceback.format_exc()}")
 

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable
-from typing import Generic, NamedTuple, TypeVar
-
-T = TypeVar("T", bound=Hashable)
+from typing import NamedTuple
 
 
-class Delta(NamedTuple, Generic[T]):
+class Delta[T: Hashable](NamedTuple):
     """The values that left a collection and those that joined it. A changed item is in both."""
 
     removed: tuple[T, ...] = ()
     added: tuple[T, ...] = ()
 
 
-def difference(before: Collection[T], after: Collection[T], key: Callable[[T], object]) -> Delta[T]:
+def difference[T: Hashable](
+    before: Collection[T], after: Collection[T], key: Callable[[T], object]
+) -> Delta[T]:
     """Compare two collections without duplicates by value, and keep their order.
 
     ``key`` only saves time: an item that both collections share under its key is not hashed.

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TypeVar, dataclass_transform
+from typing import dataclass_transform
 
-T = TypeVar("T")
 FROZEN = False
 """Set by the test suite. Frozen construction makes an initial sync use 11% more CPU time."""
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
-def immutable(cls: type[T]) -> type[T]:
+def immutable[T](cls: type[T]) -> type[T]:
     """Make a hashable dataclass with slots. mypy and the tests reject assignments to its fields."""
     return dataclass(slots=True, frozen=FROZEN, unsafe_hash=True)(cls)

@@ -144,7 +144,7 @@ def compact_json(value: object) -> str:
     """Return ASCII JSON with sorted keys and no spaces, as annotations store it."""
     try:
         return orjson.dumps(value, option=orjson.OPT_SORT_KEYS).decode("ascii")
-    except (UnicodeDecodeError, orjson.JSONEncodeError):
+    except UnicodeDecodeError, orjson.JSONEncodeError:
         return json.dumps(value, sort_keys=True, separators=(",", ":"))
 
 
@@ -370,7 +370,7 @@ def exported_names(manifest: Manifest) -> tuple[frozenset[str], frozenset[str]]:
     """Return the label and annotation keys that were copied from exports to a ServiceImport."""
     try:
         listed = json.loads(texts(manifest, "annotations").get(ANNOTATION_EXPORTED, ""))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return frozenset(), frozenset()
     lists = [listed.get(part) for part in ("labels", "annotations")] if type(listed) is dict else []
     names = [

@@ -258,7 +258,7 @@ def recorded_policy(last_valid: str, default: ServicePolicy) -> ServicePolicy | 
     """Return the ``last`` policy that a previous agent recorded, or None if it is unreadable."""
     try:
         values = json.loads(last_valid)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(values, dict) or not all(isinstance(text, str) for text in values.values()):
         return None

@@ -25,7 +25,7 @@ from replicator import __version__
 
 ROOT = Path(__file__).parent.parent
 DIST = ROOT / "dist"
-MINORS = (11, 12, 13, 14, 15)
+MINORS = (14, 15)
 """The Python 3 minor versions on which a release is smoke-tested, if they are installed."""
 IMAGE = "crdt-replicator"
 _REGISTRY = re.compile(r"(localhost|[a-z0-9-]+(?=[.:])[a-z0-9.-]*)(:\d+)?(/[a-z0-9][a-z0-9._-]*)*")
@@ -103,8 +103,8 @@ def export(commit: Commit, folder: Path) -> Path:
     folder.mkdir(parents=True)
     archive = folder.with_suffix(".tar")
     run("git", "-c", "tar.umask=022", "archive", "--output", archive, commit.name)
-    # The tarfile module has no extraction filters before Python 3.11.4, as on Debian 12.
-    run("tar", "-xpf", archive, "--no-same-owner", "-C", folder)
+    with tarfile.open(archive) as packed:
+        packed.extractall(folder, filter="data")
     return folder
 
 
@@ -183,7 +183,7 @@ def try_all(folder: Path) -> str:
             say(f"installing on Python 3.{minor}")
             tried.append(try_on(python, folder / f"python3.{minor}"))
     if not tried:
-        sys.exit("release: no supported Python found; install Python 3.11 or later")
+        sys.exit("release: no supported Python found; install Python 3.14 or later")
     lacking = f" Not tested (not installed): {', '.join(missing)}." if missing else ""
     return f"Installed and smoke-tested on Python {', '.join(tried)}.{lacking}"
 

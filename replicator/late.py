@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
 
-T = TypeVar("T")
-
-
-class Late(Generic[T]):
+class Late[T]:
     """A collaborator that can only be constructed after the object that needs it.
 
     It has no default, so forgotten wiring raises :class:`RuntimeError` on first use.

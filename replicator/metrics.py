@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter as Totals
 from collections.abc import Iterable, Mapping
 from itertools import product
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from prometheus_client import (
     CollectorRegistry,
@@ -35,7 +35,6 @@ _WIDE = (
 )
 _QUEUES = ("export", "import")
 _Values = tuple[str, ...]
-_Metric = TypeVar("_Metric", Counter, Gauge, Histogram)
 
 disable_created_metrics()  # type: ignore[no-untyped-call]  # prometheus_client is untyped here
 
@@ -70,7 +69,9 @@ class Registry:
         metric = Histogram(_PREFIX + name, text, labels, registry=None, buckets=buckets)
         return self._add(metric, name, text, labels)
 
-    def _add(self, metric: _Metric, name: str, text: str, labels: Mapping[str, _Values]) -> _Metric:
+    def _add[Metric: (Counter, Gauge, Histogram)](
+        self, metric: Metric, name: str, text: str, labels: Mapping[str, _Values]
+    ) -> Metric:
         self._registry.register(metric)
         self.declarations.append(Declaration(metric, _PREFIX + name, text, labels))
         if labels:

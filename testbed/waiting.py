@@ -6,9 +6,7 @@ import asyncio
 import inspect
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
-T = TypeVar("T")
 _SHORTEST_PAUSE, _LONGEST_PAUSE = 0.001, 0.25
 
 
@@ -21,7 +19,7 @@ def wait_for(condition: Callable[[], object], what: str, seconds: float = 60.0) 
         time.sleep(_LONGEST_PAUSE)
 
 
-async def eventually(
+async def eventually[T](
     read: Callable[[], Awaitable[T] | T],
     accept: Callable[[T], object] = bool,
     *,

@@ -32,9 +32,6 @@ jobs:
           python-version: |
             3.15
             3.14
-            3.13
-            3.12
-            3.11
       - name: Build the artifacts
         run: make release REGISTRY="${REGISTRY:?set this repository variable to HOST/NAMESPACE}"
       - name: Check that the tag names the built version

@@ -173,7 +173,7 @@ def _request(port: int, path: str, body: bytes | None = None) -> bool:
             connection.request("GET" if body is None else "POST", path, body)
             response = connection.getresponse()
             response.read()
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return False
         return response.status == HTTPStatus.OK
 

@@ -122,7 +122,6 @@ class OwnFiles:
                 message, cure="move or delete that file", code="name_taken", retryable=True
             )
         data = as_yaml(manifest, sort_keys=False).encode()
-        # Reuse the temporary name: pathlib interns names, and Python 3.12 never frees them.
         temporary = path.with_name(f"{self._writer}-{get_ident()}".join(_TEMPORARY))
         try:
             with _created(temporary) as file:

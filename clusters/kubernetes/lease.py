@@ -77,7 +77,7 @@ class KubernetesLease:
             async with self._session() as session:
                 response = await session.call(method, path, body=body, limit=_MAX_RESPONSE_BYTES)
             return self._parse(response)
-        except (ApiRefusedError, ClusterUnavailableError, LeaseConflictError):
+        except ApiRefusedError, ClusterUnavailableError, LeaseConflictError:
             raise
         except ClusterError as error:
             raise ClusterUnavailableError(

@@ -332,7 +332,7 @@ def is_plain_slice(manifest: Manifest) -> bool:
         return False
     try:
         return all(_is_plain_entry(entry, family) for entry in entries or ())
-    except (AddressError, AttributeError, TypeError):  # A field has the wrong value or type.
+    except AddressError, AttributeError, TypeError:  # A field has the wrong value or type.
         return False
 
 

@@ -30,7 +30,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from math import inf
-from typing import Self, TypeVar
+from typing import Self
 
 import structlog
 
@@ -50,7 +50,6 @@ _MOST_TRIALS = 64
 _NAMED_TASKS = 4
 _log = structlog.get_logger()
 
-T = TypeVar("T")
 Retry = Callable[[], object]
 
 
@@ -119,7 +118,7 @@ class Defects:
         succeeded = partial(self._clear, task, key) if self._found else None
         return Guard(partial(self.record, task, key, retry=retry), succeeded)
 
-    def attempt(self, task: str, key: ServiceKey | None, work: Callable[[], T]) -> T | None:
+    def attempt[T](self, task: str, key: ServiceKey | None, work: Callable[[], T]) -> T | None:
         """Return the result of ``work``. After an error, return None and repeat it with backoff."""
         with self.guard(task, key, partial(self.attempt, task, key, work)):
             return work()
@@ -152,7 +151,7 @@ class Defects:
             await self._clock.sleep(self._found[task, None].delay)
             self.resumed(task)
 
-    def salvage(
+    def salvage[T](
         self,
         task: str,
         work: Callable[[frozenset[ServiceKey]], T],

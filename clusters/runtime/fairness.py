@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def in_turns(
+def in_turns[T](
     items: Iterable[T], namespace: Callable[[T], Hashable], cost: Callable[[T], float] = lambda _: 1
 ) -> list[T]:
     """Reorder items so that their namespaces get equal shares wherever the list is cut.

@@ -6,17 +6,14 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from threading import Lock
-from typing import Generic, TypeVar
 
 from clusters.runtime.threads import HANG_SECONDS, DaemonExecutor
-
-T = TypeVar("T")
 
 _WAIT_SECONDS = 0.2
 """Short enough that the event loop misses no probe and no renewal of the Lease."""
 
 
-class Reread(Generic[T]):
+class Reread[T]:
     """Calls ``read`` in a thread, and falls back to the previous result if that takes long.
 
     A read that hangs delays one caller. The others get the previous result at once, and start no

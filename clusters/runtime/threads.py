@@ -20,12 +20,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from queue import SimpleQueue
 from threading import Semaphore, Thread
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from clusters.runtime.clock import Clock, SystemClock
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 HANG_SECONDS = 5.0
 """A call that has been running for this long is reported."""
@@ -54,7 +51,9 @@ class DaemonExecutor(ThreadPoolExecutor):
         self._end_threads = weakref.finalize(self, self._calls.put, None)
         self._end_threads.atexit = False
 
-    def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](
+        self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> Future[T]:
         """Start ``work``. Raises :class:`RuntimeError` after :meth:`shutdown`."""
         if not self._end_threads.alive:
             message = f"the threads of {self._name} have ended"
@@ -79,7 +78,7 @@ def _serve(calls: SimpleQueue[_Call | None], idle: Semaphore) -> None:
     calls.put(None)  # For the next thread.
 
 
-def _execute(future: Future[T], work: Callable[[], T], idle: Semaphore) -> None:
+def _execute[T](future: Future[T], work: Callable[[], T], idle: Semaphore) -> None:
     """Run a call. The thread counts as idle before the caller wakes, so its next call reuses it."""
     if not future.set_running_or_notify_cancel():
         idle.release()
@@ -105,7 +104,7 @@ def ignore_error(work: asyncio.Future[Any]) -> None:
         work.exception()
 
 
-async def result_of(work: asyncio.Future[T]) -> T:
+async def result_of[T](work: asyncio.Future[T]) -> T:
     """Await work that continues if the caller is cancelled. ``asyncio.shield`` logs its error."""
     await asyncio.wait([work])
     return work.result()
@@ -136,7 +135,7 @@ class Threads:
         """Whether a call has been running for :data:`HANG_SECONDS`."""
         return self.busy_seconds >= HANG_SECONDS
 
-    async def run(self, work: Callable[..., T], *arguments: object) -> T:
+    async def run[T](self, work: Callable[..., T], *arguments: object) -> T:
         """Return the result of ``work``. Once started, it continues if the caller is cancelled."""
         await self._turns.acquire()
         try:

@@ -22,14 +22,11 @@ from collections.abc import Collection, Container, Hashable, Iterator
 from dataclasses import dataclass
 from itertools import chain
 from math import inf
-from typing import Generic, TypeVar
 
 from clusters.model import Priority, ServiceKey
 from clusters.runtime.clock import Clock
 from clusters.runtime.concurrency import Concurrency
 from clusters.runtime.slots import Flow, Slots
-
-K = TypeVar("K", bound=Hashable)
 
 STARVED_SECONDS = 30.0
 _STARVED_TURN = 4
@@ -61,7 +58,7 @@ class BackOff:
         return float(min(self.first * 2**doublings, self.cap))
 
 
-class _FairQueue(Generic[K]):
+class _FairQueue[K: Hashable]:
     """The queued keys of one priority and their enqueue times, by cluster and namespace."""
 
     def __init__(self, priority: Priority) -> None:
@@ -106,7 +103,7 @@ def _namespace(key: object) -> str:
     return key.namespace if isinstance(key, ServiceKey) else ""
 
 
-class WorkQueue(Generic[K]):
+class WorkQueue[K: Hashable]:
     """A fair, deduplicating priority queue for one event loop. Only ``get`` blocks."""
 
     def __init__(

@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from operator import attrgetter
-from typing import TypeVar
 
 from clusters.addresses import numeric_key
 from clusters.immutable import immutable
@@ -48,7 +47,6 @@ from clusters.slices.published import (
 )
 from clusters.target_ref import read_target_ref
 
-_T = TypeVar("_T")
 _NEVER_WRITTEN = ("nodeName", "zone", "hints", "deprecatedTopology")
 _POD = attrgetter("pod")
 
@@ -193,12 +191,12 @@ def as_written(manifest: Manifest, written: Manifest, desired: Desired) -> Obser
     return observed if observed.in_sync_with(desired) else None
 
 
-def _decoded(manifest: Manifest, annotation: str, kind: type[_T]) -> _T:
+def _decoded[T](manifest: Manifest, annotation: str, kind: type[T]) -> T:
     """Return a JSON annotation's value; an empty ``kind`` if it is missing or invalid."""
     text = text_of(manifest, "annotations", annotation)
     try:
         decoded = text and json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return kind()
     return decoded if isinstance(decoded, kind) else kind()
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from enum import Enum
-from typing import TypeVar, cast
+from typing import cast
 
 from hypothesis import HealthCheck, Phase, Verbosity, given, seed, settings
 from hypothesis.control import current_build_context
@@ -22,9 +22,6 @@ from crdt.testing.laws import Contrast
 from crdt.testing.render import render
 from crdt.testing.schedule import Do, Event, Schedule
 from crdt.testing.subject import Crdt
-
-S = TypeVar("S")
-T = TypeVar("T")
 
 Pools = dict[str, list[list[object]]]
 """For each operation and argument, the sampled values, simplest first.
@@ -48,7 +45,7 @@ class _Escape(BaseException):
     """Carries an exit or a test timeout past Hypothesis, which would replay it as a failure."""
 
 
-def search(
+def search[T](
     cases: SearchStrategy[T],
     judge: Callable[[T], Contrast | None],
     examples: int,
@@ -88,7 +85,7 @@ def search(
 
     try:
         attempt()
-    except (_Found, Flaky):
+    except _Found, Flaky:
         if not failures:
             raise
         return failures[-1]
@@ -152,7 +149,7 @@ def _simplicity(value: object) -> tuple[int, str]:
     return len(text), "" if "0x" in text else text
 
 
-def drawn(crdt: Crdt[S], size: int, start: int) -> Pools:
+def drawn[S](crdt: Crdt[S], size: int, start: int) -> Pools:
     """Sample up to ``size`` values for each argument of each operation.
 
     An operation with an empty strategy is left out. Raises ValueError if none remains.
@@ -198,7 +195,7 @@ def is_pooled(pools: Pools) -> bool:
     return not any(isinstance(pool, Unpooled) for lists in pools.values() for pool in lists)
 
 
-def refilled(crdt: Crdt[S], data: DataObject, pools: Pools, size: int) -> Pools:
+def refilled[S](crdt: Crdt[S], data: DataObject, pools: Pools, size: int) -> Pools:
     """Return ``pools`` with new draws for ``size`` operations, where values must not be reused."""
     fresh: dict[int, list[object]] = {}
     for name, lists in pools.items():
@@ -218,7 +215,7 @@ def are_plain(pools: Pools) -> bool:
     return all(_is_plain(value) for pool in drawn_pools for value in pool)
 
 
-def redrawn(crdt: Crdt[S], pools: Pools, schedule: Schedule, data: DataObject) -> Schedule:
+def redrawn[S](crdt: Crdt[S], pools: Pools, schedule: Schedule, data: DataObject) -> Schedule:
     """Replace each argument that must not be reused with a new draw from ``data``."""
 
     def fresh(event: Event) -> Event:

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Iterable
-from typing import TypeVar
 
 from crdt.testing.batches import BATCH
 from crdt.testing.report import Report
 from crdt.testing.schedule import paused_ticks
 from crdt.testing.subject import Crdt
-
-S = TypeVar("S")
 
 _CONDITIONS = {"batch": "deltas are joined with each other", "pauses": "a long time passes"}
 
@@ -25,7 +22,7 @@ class AssumptionWarning(UserWarning):
     """
 
 
-def is_assumed(crdt: Crdt[S], report: Report) -> bool:
+def is_assumed[S](crdt: Crdt[S], report: Report) -> bool:
     """Return whether a violation that a search found needs an option that ``crdt`` leaves unset."""
     if report.law == BATCH:
         return crdt.batch is None

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import reduce
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from crdt.testing.copies import clone
 from crdt.testing.failures import Caught
@@ -20,31 +20,29 @@ from crdt.testing.network import remaining
 from crdt.testing.schedule import Schedule
 from crdt.testing.subject import Crdt
 
-S = TypeVar("S")
-
 BATCH = "batch"
 
 
-def may_join(crdt: Crdt[S]) -> bool:
+def may_join[S](crdt: Crdt[S]) -> bool:
     """Return whether the description leaves the law turned on."""
     return crdt.batch is None or bool(crdt.batch)
 
 
-def _is_merge(crdt: Crdt[S], function: object) -> bool:
+def _is_merge[S](crdt: Crdt[S], function: object) -> bool:
     return may_join(crdt) and bool(unwrapped(function) == unwrapped(crdt.merge))
 
 
-def joins_messages(crdt: Crdt[S]) -> bool:
+def joins_messages[S](crdt: Crdt[S]) -> bool:
     """Return whether the description has a join for pushed messages."""
     return callable(crdt.batch) or _is_merge(crdt, crdt.effect)
 
 
-def joins_replies(crdt: Crdt[S]) -> bool:
+def joins_replies[S](crdt: Crdt[S]) -> bool:
     """Return whether the description has a join for requested deltas."""
     return crdt.delta is not None and _is_merge(crdt, crdt.delta.apply)
 
 
-def is_state(crdt: Crdt[S], delta: Any, state: S) -> bool:  # noqa: ANN401 - any message
+def is_state[S](crdt: Crdt[S], delta: Any, state: S) -> bool:  # noqa: ANN401 - any message
     """Return whether ``merge`` takes ``delta`` in place of ``state``, as its first argument."""
     delta = clone(delta)
     kinds = {type(delta), type(state)}
@@ -69,7 +67,7 @@ class _Plan(NamedTuple):
 
 
 @dataclass(frozen=True)
-class _Receiver(Generic[S]):
+class _Receiver[S]:
     """A replica, and the named ``deltas`` that it lacks, in an order in which they may arrive."""
 
     crdt: Crdt[S]
@@ -106,7 +104,7 @@ class _Receiver(Generic[S]):
         )
 
 
-def _arrivals(network: MixedNetwork[S], replica: int, wanted: Sequence[int]) -> list[int]:
+def _arrivals[S](network: MixedNetwork[S], replica: int, wanted: Sequence[int]) -> list[int]:
     """Order the deliverable messages of ``wanted``, as closely to that order as is permitted."""
     seen = set(network.seen[replica])
     waiting = list(wanted)
@@ -118,7 +116,7 @@ def _arrivals(network: MixedNetwork[S], replica: int, wanted: Sequence[int]) -> 
     return order
 
 
-def _furthest_behind(network: MixedNetwork[S]) -> tuple[int, list[int]]:
+def _furthest_behind[S](network: MixedNetwork[S]) -> tuple[int, list[int]]:
     """Return the replica that lacks the most messages, and their numbers."""
     lacking = [list[int]() for _ in network.names]
     for event in remaining(network):
@@ -127,7 +125,7 @@ def _furthest_behind(network: MixedNetwork[S]) -> tuple[int, list[int]]:
     return max(enumerate(lacking), key=lambda numbered: len(numbered[1]))
 
 
-def _pushed(network: MixedNetwork[S]) -> Contrast | None:
+def _pushed[S](network: MixedNetwork[S]) -> Contrast | None:
     """Check batches of the messages that one replica lacks."""
     crdt = network.crdt
     replica, missing = _furthest_behind(network)
@@ -165,7 +163,7 @@ def _pushed(network: MixedNetwork[S]) -> Contrast | None:
     return None
 
 
-def _requested(network: MixedNetwork[S]) -> Contrast | None:
+def _requested[S](network: MixedNetwork[S]) -> Contrast | None:
     """Check a batch of the other replicas' replies to the summary of the last one."""
     crdt = network.crdt
     delta = network.crdt.delta
@@ -182,7 +180,7 @@ def _requested(network: MixedNetwork[S]) -> Contrast | None:
     return receiver.check(_Plan([], [list(deltas)]))
 
 
-def batch(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def batch[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check that batches of the deltas that a replica lacks equal their parts."""
     network = MixedNetwork(crdt, schedule.names)
     for event in schedule.events:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TypeVar
 
 from crdt.testing import laws, server_laws
 from crdt.testing import run_laws as runs
@@ -14,8 +13,6 @@ from crdt.testing.mixed import MIXED, mixed_paths, paths
 from crdt.testing.restored import round_trip
 from crdt.testing.sharing import pure
 from crdt.testing.subject import Crdt, Delivery
-
-S = TypeVar("S")
 
 NAMES = (
     "equality",
@@ -67,7 +64,7 @@ def laws_of(field: str) -> frozenset[str]:
     return frozenset(name for name in NAMES if _FIELDS.get(name, "merge") == field)
 
 
-def _path_need(crdt: Crdt[S], law: str) -> str | None:
+def _path_need[S](crdt: Crdt[S], law: str) -> str | None:
     """Return what the description lacks if ``law`` is mixed paths or batch."""
     if law == MIXED and len(paths(crdt)) == 1:
         return "`effect`" if crdt.effect is None else "`merge`"
@@ -78,7 +75,7 @@ def _path_need(crdt: Crdt[S], law: str) -> str | None:
     return None
 
 
-def skipped_laws(crdt: Crdt[S], *, operations: bool = True) -> dict[str, str]:
+def skipped_laws[S](crdt: Crdt[S], *, operations: bool = True) -> dict[str, str]:
     """Map each law that cannot be checked to what would enable it.
 
     Set ``operations`` to False if the states are drawn from a strategy.
@@ -102,7 +99,7 @@ def skipped_laws(crdt: Crdt[S], *, operations: bool = True) -> dict[str, str]:
     return skipped
 
 
-def coverage(crdt: Crdt[S], *, operations: bool = True) -> list[str]:
+def coverage[S](crdt: Crdt[S], *, operations: bool = True) -> list[str]:
     """Describe, in lines for a person, what a check of all applicable laws leaves out."""
     groups: dict[str, list[str]] = {}
     for name, need in skipped_laws(crdt, operations=operations).items():
@@ -116,7 +113,7 @@ def coverage(crdt: Crdt[S], *, operations: bool = True) -> list[str]:
     return lines
 
 
-def state_laws(crdt: Crdt[S]) -> list[StateLaw[S]]:
+def state_laws[S](crdt: Crdt[S]) -> list[StateLaw[S]]:
     """Return the state laws that can be checked with the functions that ``crdt`` provides."""
     selected: list[StateLaw[S]] = [
         StateLaw("equality", "a state equals its own copy", laws.equality),
@@ -154,7 +151,7 @@ def state_laws(crdt: Crdt[S]) -> list[StateLaw[S]]:
     return [law for law in selected if not (crdt.only_deltas and law.name in _OWN_MERGE)]
 
 
-def run_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
+def run_laws[S](crdt: Crdt[S]) -> list[RunLaw[S]]:
     """Return the applicable laws about runs; none if the type has no operations.
 
     Raises ValueError if its ``meaning`` recognizes none of the operation names.
@@ -165,14 +162,14 @@ def run_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
     return _server_laws(crdt) if crdt.server else _peer_laws(crdt)
 
 
-def _invariant(crdt: Crdt[S]) -> list[RunLaw[S]]:
+def _invariant[S](crdt: Crdt[S]) -> list[RunLaw[S]]:
     if crdt.invariant is None:
         return []
     words = "every reachable state satisfies the invariant"
     return [RunLaw("invariant", words, runs.invariant, settles=True, watch=runs.validity)]
 
 
-def _server_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
+def _server_laws[S](crdt: Crdt[S]) -> list[RunLaw[S]]:
     words = "all replicas have the same view after the final sync"
     selected = [RunLaw[S]("convergence", words, server_laws.convergence, settles=True)]
     if crdt.delta is not None:
@@ -185,7 +182,7 @@ def _server_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
     return selected + _invariant(crdt)
 
 
-def _peer_laws(crdt: Crdt[S]) -> list[RunLaw[S]]:
+def _peer_laws[S](crdt: Crdt[S]) -> list[RunLaw[S]]:
     selected: list[RunLaw[S]] = []
     if crdt.merges:
         words = "merging with an earlier state does not undo an operation"

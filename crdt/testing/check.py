@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import takewhile
-from typing import TypeVar, cast
+from typing import cast
 
 from hypothesis import strategies as st
 from hypothesis.strategies import SearchStrategy
@@ -55,9 +55,6 @@ from crdt.testing.shrink import simplified
 from crdt.testing.stored import check_schedule
 from crdt.testing.subject import DELIVERIES, Crdt, Delivery
 from crdt.testing.transfers import Transfers
-
-S = TypeVar("S")
-L = TypeVar("L", bound=Statement)
 
 SCHEDULES = 2000
 """Default number of schedules."""
@@ -143,7 +140,7 @@ def _check_call(crdt: object, budget: object = _DEFAULT_BUDGET) -> None:
 
 
 @contextmanager
-def checking(crdt: Crdt[S], laws: Sequence[Law[S]] = ()) -> Iterator[Crdt[S]]:
+def checking[S](crdt: Crdt[S], laws: Sequence[Law[S]] = ()) -> Iterator[Crdt[S]]:
     """Yield the description that a check runs, and release its remaining states afterwards.
 
     Raises :class:`LawBroken` for each of ``laws`` if the type stops working.
@@ -158,12 +155,12 @@ def checking(crdt: Crdt[S], laws: Sequence[Law[S]] = ()) -> Iterator[Crdt[S]]:
             raise LawBroken(_stopped(crdt, laws, stopped)) from stopped.error
 
 
-def _stopped(crdt: Crdt[S], laws: Sequence[Law[S]], stopped: Stopped) -> list[Report]:
+def _stopped[S](crdt: Crdt[S], laws: Sequence[Law[S]], stopped: Stopped) -> list[Report]:
     mismatch = raised(stopped.error)
     return [reported_unreplayed(crdt, law, stopped.schedule, mismatch) for law in laws]
 
 
-def _check_effect(crdt: Crdt[S]) -> None:
+def _check_effect[S](crdt: Crdt[S]) -> None:
     if crdt.effect is None:
         raise ValueError(
             f"{crdt.name}: the search for the weakest delivery needs `effect`; "
@@ -171,7 +168,9 @@ def _check_effect(crdt: Crdt[S]) -> None:
         )
 
 
-def _mistakes(crdt: Crdt[S], laws: Sequence[Statement], pools: Pools | None) -> dict[str, Report]:
+def _mistakes[S](
+    crdt: Crdt[S], laws: Sequence[Statement], pools: Pools | None
+) -> dict[str, Report]:
     """Return a report for each law that a mistake in the description makes meaningless."""
     reports: dict[str, Report] = {}
     for mistake in wiring.mistakes(crdt, pools):
@@ -187,7 +186,7 @@ def _mistakes(crdt: Crdt[S], laws: Sequence[Statement], pools: Pools | None) -> 
     return reports
 
 
-def prepared(
+def prepared[S](
     crdt: Crdt[S], laws: Sequence[Statement], budget: Budget
 ) -> tuple[Pools, dict[str, Report]]:
     """Draw the operations' arguments and check the description; return both results.
@@ -201,7 +200,7 @@ def prepared(
     return pools, mistakes
 
 
-def first_breach(crdt: Crdt[S], budget: Budget) -> Breach[S] | None:
+def first_breach[S](crdt: Crdt[S], budget: Budget) -> Breach[S] | None:
     """Return the first violation that :func:`examine` would find or warn of, unshrunk."""
     laws: list[Law[S]] = [*state_laws(crdt), *run_laws(crdt)]
     with checking(crdt, laws) as subject:
@@ -211,7 +210,7 @@ def first_breach(crdt: Crdt[S], budget: Budget) -> Breach[S] | None:
         return next(_search(subject, laws, pools, budget), None)
 
 
-def _search(
+def _search[S](
     crdt: Crdt[S],
     laws: Sequence[Law[S]],
     pools: Pools,
@@ -238,7 +237,7 @@ def _search(
     )
 
 
-def shrunk(crdt: Crdt[S], breach: Breach[S], pools: Pools) -> Report:
+def shrunk[S](crdt: Crdt[S], breach: Breach[S], pools: Pools) -> Report:
     """Report the shortest schedule found that violates the same law as ``breach``."""
     law, schedule, mismatch, fast = breach
     if recurring(crdt, law, schedule, mismatch) is None:
@@ -249,7 +248,7 @@ def shrunk(crdt: Crdt[S], breach: Breach[S], pools: Pools) -> Report:
     return reported(crdt, law, shortest if again else schedule, again or mismatch)
 
 
-def examine(
+def examine[S](
     crdt: Crdt[S],
     schedule: Schedule | None = None,
     *,
@@ -271,7 +270,7 @@ def examine(
     return findings
 
 
-def _examined(
+def _examined[S](
     crdt: Crdt[S],
     schedule: Schedule | None,
     laws: Iterable[str] | None,
@@ -310,7 +309,7 @@ def _examined(
     return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen]
 
 
-def _replaying(crdt: Crdt[S], laws: Sequence[Law[S]], schedule: Schedule) -> list[Law[S]]:
+def _replaying[S](crdt: Crdt[S], laws: Sequence[Law[S]], schedule: Schedule) -> list[Law[S]]:
     """Return the laws that read the events of ``schedule`` as they are meant."""
     replayable = [law for law in laws if (law.name in PERIODS) == schedule.mixed]
     if not replayable:
@@ -321,7 +320,7 @@ def _replaying(crdt: Crdt[S], laws: Sequence[Law[S]], schedule: Schedule) -> lis
     return replayable
 
 
-def _randomness(crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools) -> list[str]:
+def _randomness[S](crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools) -> list[str]:
     if all(law.name != "round trip" for law in laws):
         return []
     return [
@@ -331,7 +330,7 @@ def _randomness(crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools) -> list[str
     ]
 
 
-def _find_violations(
+def _find_violations[S](
     crdt: Crdt[S], laws: Sequence[Law[S]], pools: Pools, within: Schedule | Budget, interim: Interim
 ) -> None:
     """Give ``interim`` the reports from one schedule or from a search."""
@@ -358,7 +357,7 @@ def _find_violations(
             interim.add(report, last=number == len(laws))
 
 
-def examine_states(
+def examine_states[S](
     crdt: Crdt[S],
     states: SearchStrategy[S],
     *,
@@ -370,7 +369,7 @@ def examine_states(
     return _examined_states(crdt, states, laws, examples, seed, interim=Interim(prints=False))
 
 
-def _examined_states(
+def _examined_states[S](
     crdt: Crdt[S],
     states: SearchStrategy[S],
     laws: Iterable[str] | None,
@@ -394,7 +393,7 @@ def _examined_states(
     return [Finding(law.name, law.words, reports.get(law.name)) for law in chosen]
 
 
-def _state_violations(
+def _state_violations[S](
     crdt: Crdt[S], pending: list[StateLaw[S]], states: SearchStrategy[S], examples: int, seed: int
 ) -> Iterator[Report]:
     broken: dict[str, tuple[tuple[S, S, S], Contrast]] = {}
@@ -421,7 +420,7 @@ def _state_violations(
         pending = [law for law in pending if law.name not in broken]
 
 
-def weakest_delivery(
+def weakest_delivery[S](
     crdt: Crdt[S], *, budget: Budget = _DEFAULT_BUDGET
 ) -> tuple[Delivery, bool] | None:
     """Return the weakest ``delivery`` under which an operation-based type converged.
@@ -453,7 +452,7 @@ def weakest_delivery(
     return held[-1], converges(held[-1], duplicates=True)
 
 
-def _weakest(crdt: Crdt[S], budget: Budget) -> str:
+def _weakest[S](crdt: Crdt[S], budget: Budget) -> str:
     delivery = weakest_delivery(crdt, budget=budget)
     if delivery is None:
         return "  it diverged even in causal order, without duplicates"
@@ -461,7 +460,7 @@ def _weakest(crdt: Crdt[S], budget: Budget) -> str:
     return f"  the weakest delivery under which it converged: {words}"
 
 
-def check_laws(
+def check_laws[S](
     crdt: Crdt[S],
     states: SearchStrategy[S] | Schedule | None = None,
     *,
@@ -521,7 +520,9 @@ def _tally(laws: int, reports: Sequence[Report], assumed: Sequence[Report]) -> s
     return f"{laws - broken} of {laws} laws held"
 
 
-def _select(known: Sequence[L], wanted: Iterable[str] | None, skipped: dict[str, str]) -> list[L]:
+def _select[L: Statement](
+    known: Sequence[L], wanted: Iterable[str] | None, skipped: dict[str, str]
+) -> list[L]:
     if wanted is None:
         return list(known)
     names = {wanted} if isinstance(wanted, str) else set(wanted)

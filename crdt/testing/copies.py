@@ -11,10 +11,8 @@ from contextlib import suppress
 from copy import deepcopy
 from io import BytesIO
 from types import FunctionType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from weakref import WeakValueDictionary
-
-T = TypeVar("T")
 
 UNKNOWN = object()
 """The snapshot of a value that cannot be copied faithfully."""
@@ -41,7 +39,7 @@ def _dumps(value: object) -> bytes:
     if id(type(value)) not in _CODE:
         try:  # `suppress` would cost as much as the pickling
             return pickle.dumps(value)
-        except (pickle.PicklingError, AttributeError):
+        except pickle.PicklingError, AttributeError:
             pass
     data = BytesIO()
     _LocalPickler(data).dump(value)
@@ -60,7 +58,7 @@ class _Sealed(_Frozen):
     copy: object
 
 
-def frozen(value: T) -> T:
+def frozen[T](value: T) -> T:
     """Capture ``value`` for repeated copying; only :func:`clone` can read the result.
 
     The value is pickled once, which saves more than half the cost of each copy.
@@ -75,7 +73,7 @@ def frozen(value: T) -> T:
     return deepcopy(value)
 
 
-def clone(value: T) -> T:
+def clone[T](value: T) -> T:
     """Return a deep copy of ``value``, or of the value that :func:`frozen` captured in it."""
     if type(value) in _ATOMS:
         return value
@@ -89,7 +87,7 @@ def clone(value: T) -> T:
     return deepcopy(value)
 
 
-def sealed(message: T) -> T:
+def sealed[T](message: T) -> T:
     """Like :func:`frozen`, but for a message, which may be a closure or fail to unpickle."""
     if type(message) in _ATOMS or hasattr(message, "__deepcopy__"):
         return clone(message)

@@ -14,13 +14,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from copy import deepcopy
-from typing import TypeVar
 
 from crdt.testing.copies import clone, pickled
 from crdt.testing.schedule import sync_round
 from crdt.testing.subject import Crdt
-
-S = TypeVar("S")
 
 _OPAQUE_ROUNDS = 4
 """The rounds without a visible change that end the sync of states that the kit cannot read."""
@@ -31,13 +28,13 @@ _SPARE_BYTES = 1024
 """A state this many times the size of all states plus these bytes is growing without end."""
 
 
-def contents(crdt: Crdt[S], state: S) -> bytes | None:
+def contents[S](crdt: Crdt[S], state: S) -> bytes | None:
     """Return all data of ``state``, or None if some may be elsewhere, as behind a handle."""
     plain = crdt.copy in (deepcopy, clone) and not hasattr(state, "__deepcopy__")
     return pickled(state) if plain else None
 
 
-def _data(crdt: Crdt[S], state: S) -> bytes:
+def _data[S](crdt: Crdt[S], state: S) -> bytes:
     """Return as much of the data of ``state`` as the kit can read."""
     if (whole := contents(crdt, state)) is not None:
         return whole
@@ -45,7 +42,7 @@ def _data(crdt: Crdt[S], state: S) -> bytes:
     return b"".join(pickled(part) or b"" for part in parts)
 
 
-def synchronize(
+def synchronize[S](
     crdt: Crdt[S],
     states: Sequence[S],
     pull: Callable[[int, int], object],
@@ -69,9 +66,11 @@ def synchronize(
             pull(source, target)
             data[target] = _data(crdt, states[target])
             if len(data[target]) > largest:  # an echo can double a state with each message
-                return all(map(crdt.agree, before, states))
-        steady = steady + 1 if all(map(crdt.agree, before, states)) else 0
-        repeats = tuple(data) in earlier and (readable or all(map(crdt.same, before, states)))
+                return all(map(crdt.agree, before, states, strict=False))
+        steady = steady + 1 if all(map(crdt.agree, before, states, strict=False)) else 0
+        repeats = tuple(data) in earlier and (
+            readable or all(map(crdt.same, before, states, strict=False))
+        )
         idle = idle + 1 if repeats else 0
         earlier.add(tuple(data))
         if idle == (1 if readable else _OPAQUE_ROUNDS):
@@ -81,5 +80,5 @@ def synchronize(
     return steady > 0
 
 
-def _agree(crdt: Crdt[S], states: Sequence[S]) -> bool:
+def _agree[S](crdt: Crdt[S], states: Sequence[S]) -> bool:
     return all(crdt.agree(states[0], state) for state in states[1:])

@@ -19,7 +19,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from itertools import count, cycle, permutations
 from random import Random
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from crdt.testing.arguments import Pools
 from crdt.testing.network import needed
@@ -42,8 +42,6 @@ from crdt.testing.schedule import (
 )
 from crdt.testing.shorten import remapped
 from crdt.testing.subject import Crdt
-
-S = TypeVar("S")
 
 _LENGTHS = (0.15, 0.15, 0.2, 0.2, 0.3, 0.3, 0.4, 0.6, 1.0)
 """Lengths of schedules, as shares of the longest."""
@@ -76,7 +74,7 @@ class Case(NamedTuple):
     planned: bool
 
 
-class Builder(Generic[S]):
+class Builder[S]:
     """Builds one schedule in a random style."""
 
     def __init__(
@@ -442,7 +440,7 @@ def _last_writers_first(schedule: Schedule) -> Schedule:
     return Schedule(schedule.replicas, events, schedule.stepwise)
 
 
-def generated(
+def generated[S](
     crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int
 ) -> Iterator[Case]:
     """Yield schedules without end."""

@@ -10,14 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import count
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from crdt.testing.arguments import Pools
 from crdt.testing.phases import starters
 from crdt.testing.schedule import Do, Schedule
 from crdt.testing.subject import Crdt
-
-S = TypeVar("S")
 
 STRETCH = 4
 """A long history has up to this many times the events of the longest ordinary schedule."""
@@ -85,7 +83,7 @@ def _churn(pools: Pools, first: list[str], random: Random) -> list[str]:
     return before + main + after + (random.choice((tidy + sampled, sampled)) * SPARE)[:SPARE]
 
 
-def histories(
+def histories[S](
     crdt: Crdt[S], pools: Pools, longest: int, seed: int, *, long: bool
 ) -> Iterator[History]:
     """Yield short or long histories without end."""

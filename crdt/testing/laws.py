@@ -16,7 +16,6 @@ from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from itertools import combinations, permutations
 from traceback import walk_tb
-from typing import Generic, TypeVar
 
 from hypothesis.errors import UnsatisfiedAssumption
 
@@ -27,8 +26,7 @@ from crdt.testing.render import call, detail, differing, short
 from crdt.testing.schedule import Do, Schedule, paused_ticks
 from crdt.testing.subject import At, Crdt, Delta
 
-S = TypeVar("S")
-States = Sequence[S]
+type States[S] = Sequence[S]
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,14 +64,14 @@ class Statement:
 
 
 @dataclass(frozen=True)
-class StateLaw(Statement, Generic[S]):
+class StateLaw[S](Statement):
     """A law about any three reachable states."""
 
     holds: Callable[[Crdt[S], States[S], Schedule], Contrast | None]
 
 
 @dataclass(frozen=True)
-class RunLaw(Statement, Generic[S]):
+class RunLaw[S](Statement):
     """A law about a run of a schedule.
 
     ``settles``, ``deltas`` and ``drains`` say how the network is run, so that a report can show the
@@ -89,15 +87,15 @@ class RunLaw(Statement, Generic[S]):
     end: Callable[[Network[S], Schedule], Contrast | None] | None = None
 
 
-Law = StateLaw[S] | RunLaw[S]
+type Law[S] = StateLaw[S] | RunLaw[S]
 
 
-def three_of(states: Sequence[S]) -> tuple[S, S, S]:
+def three_of[S](states: Sequence[S]) -> tuple[S, S, S]:
     """Return the states a, b and c of a run."""
     return (states[0], states[1 % len(states)], states[2 % len(states)])
 
 
-def ends_with_drain(crdt: Crdt[S], law: Law[S]) -> bool:
+def ends_with_drain[S](crdt: Crdt[S], law: Law[S]) -> bool:
     """Return whether ``law`` delivers the operations' remaining messages after a schedule."""
     return isinstance(law, RunLaw) and (law.drains or (law.settles and not crdt.merges))
 
@@ -129,7 +127,7 @@ def guard(law: Callable[..., Contrast | None], *case: object) -> Contrast | None
         return raised(error)
 
 
-def contrast(crdt: Crdt[S], left: str, actual: S, right: str, wanted: S) -> Contrast | None:
+def contrast[S](crdt: Crdt[S], left: str, actual: S, right: str, wanted: S) -> Contrast | None:
     """Describe how two states differ, or return None if they are equal."""
     if crdt.same(actual, wanted):
         return None
@@ -154,7 +152,7 @@ def packet(summary: object, delta: object) -> str:
     return f"summary {detail(summary)} -> delta {detail(delta)}"
 
 
-def logged(delta: Delta[S], log: list[str]) -> Delta[S]:
+def logged[S](delta: Delta[S], log: list[str]) -> Delta[S]:
     """Return ``delta`` with a ``make`` that describes each of its results in ``log``."""
 
     def make(state: S, summary: object) -> object:
@@ -166,13 +164,13 @@ def logged(delta: Delta[S], log: list[str]) -> Delta[S]:
     return Delta(make, delta.apply, delta.summary)
 
 
-def equality(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
+def equality[S](crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     """Check that a state equals its copy, which all other laws rely on."""
     a = states[0]
     return contrast(crdt, "a", a, "a copy of a", crdt.copy(a))
 
 
-def commutative(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
+def commutative[S](crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
     """Check that the order of merge arguments does not affect the result."""
     named = list(zip("abc", states, strict=True))[: schedule.replicas if schedule.stepwise else 2]
     for (x, a), (y, b) in combinations(named, 2):
@@ -183,14 +181,14 @@ def commutative(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contras
     return None
 
 
-def associative(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
+def associative[S](crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     """Check that the grouping of merges does not affect the result."""
     a, b, c = states
     left, right = crdt.merged(a, b, c), crdt.merge(crdt.copy(a), crdt.merged(b, c))
     return contrast(crdt, "merge(merge(a, b), c)", left, "merge(a, merge(b, c))", right)
 
 
-def idempotent(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
+def idempotent[S](crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     """Check that repeating a merge has no effect."""
     a, b = states[:2]
     once = crdt.merged(a, b)
@@ -200,7 +198,7 @@ def idempotent(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None
     )
 
 
-def neutral(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
+def neutral[S](crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
     """Check that merging with a new replica has no effect."""
     a = states[0]
     new = crdt.new(schedule.names[-1])
@@ -209,7 +207,7 @@ def neutral(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | 
     )
 
 
-def any_order(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
+def any_order[S](crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     """Check that reordered and duplicated messages produce the same state."""
     wanted = crdt.merged(*states, states[0])
     for order in permutations(range(3)):
@@ -236,7 +234,7 @@ def after_operations(mismatch: Contrast, schedule: Schedule, steps: int | None =
     return replace(mismatch, then=tuple(calls)[:steps])
 
 
-def continued(crdt: Crdt[S], state: S, schedule: Schedule) -> Iterator[S]:
+def continued[S](crdt: Crdt[S], state: S, schedule: Schedule) -> Iterator[S]:
     """Apply each scheduled operation at replica a, timed after the run, and yield each state.
 
     ``state`` is not copied first.
@@ -246,7 +244,7 @@ def continued(crdt: Crdt[S], state: S, schedule: Schedule) -> Iterator[S]:
         yield state
 
 
-def ordered(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
+def ordered[S](crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     """Check that merge is an upper bound in the type's order and is consistent with that order."""
     order = crdt.order
     if order is None:
@@ -260,7 +258,7 @@ def ordered(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     return contrast(crdt, "merge(a, b), where a <= b", both, "b", b)
 
 
-def pulled(crdt: Crdt[S], delta: Delta[S], mine: S, theirs: S, rounds: int = 64) -> S:
+def pulled[S](crdt: Crdt[S], delta: Delta[S], mine: S, theirs: S, rounds: int = 64) -> S:
     """Apply deltas from ``theirs`` to a copy of ``mine`` until it stops changing.
 
     A partial delta may change only what the view and ``equal`` ignore, so the transfer continues
@@ -278,7 +276,7 @@ def pulled(crdt: Crdt[S], delta: Delta[S], mine: S, theirs: S, rounds: int = 64)
     return mine
 
 
-def delta_is_state(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
+def delta_is_state[S](crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
     """Check that applying deltas is equivalent to merging the full state."""
     if crdt.delta is None:
         return None
@@ -287,7 +285,7 @@ def delta_is_state(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Cont
     return contrast(crdt, "b with the deltas of a", left, "merge(b, a)", crdt.merged(b, a))
 
 
-def delta_idempotent(crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
+def delta_idempotent[S](crdt: Crdt[S], states: States[S], _: Schedule) -> Contrast | None:
     """Check that applying a delta twice is equivalent to applying it once."""
     delta = crdt.delta
     if delta is None:

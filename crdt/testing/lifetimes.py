@@ -15,13 +15,11 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import PurePath
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 from crdt.testing.failures import Caught
 from crdt.testing.subject import Crdt, InPlace
-
-S = TypeVar("S")
 
 _NO_SCOPE = nullcontext()
 
@@ -84,7 +82,7 @@ def unwrapped(function: object) -> Any:  # noqa: ANN401 - whatever the user pass
     return function.change if isinstance(function, InPlace) else untracked(function)
 
 
-def tracked(crdt: Crdt[S]) -> Crdt[S]:
+def tracked[S](crdt: Crdt[S]) -> Crdt[S]:
     """Return a description whose states :func:`scope` releases, or ``crdt`` without ``release``."""
     if crdt.release is None or isinstance(crdt.release, Ledger):
         return crdt
@@ -114,12 +112,12 @@ def tracked(crdt: Crdt[S]) -> Crdt[S]:
     )
 
 
-def scope(crdt: Crdt[S]) -> AbstractContextManager[None]:
+def scope[S](crdt: Crdt[S]) -> AbstractContextManager[None]:
     """Return a context that releases the states that a tracked description creates inside it."""
     return crdt.release.scope() if isinstance(crdt.release, Ledger) else _NO_SCOPE
 
 
-def check_released(crdt: Crdt[S]) -> None:
+def check_released[S](crdt: Crdt[S]) -> None:
     """Raise RuntimeError if the ``release`` of a tracked description has raised an exception."""
     if isinstance(crdt.release, Ledger) and (error := crdt.release.error) is not None:
         raise RuntimeError(

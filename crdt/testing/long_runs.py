@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import cycle, pairwise, repeat
 from random import Random
-from typing import Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from hypothesis.strategies import DataObject
 
@@ -40,8 +40,6 @@ from crdt.testing.schedule import (
 )
 from crdt.testing.subject import SKIPPED, Allowed, At, Crdt, Did, Transfer, emitted
 from crdt.testing.trials import check_running, trial
-
-S = TypeVar("S")
 
 Way = Literal["convergence", "operation convergence", "delta convergence"]
 """Replicas exchange states, messages or deltas; each way has the name of its law."""
@@ -80,7 +78,7 @@ class Suspect(NamedTuple):
     error: BaseException | None
 
 
-def _content(crdt: Crdt[S], pools: Pools, name: str) -> int | None:
+def _content[S](crdt: Crdt[S], pools: Pools, name: str) -> int | None:
     """Return the position of the last argument that a new replica shows, as it does no index."""
     calls: list[Do] = []
     writer = typical_replica(crdt)
@@ -98,7 +96,7 @@ def _content(crdt: Crdt[S], pools: Pools, name: str) -> int | None:
     return None
 
 
-class _Style(Generic[S]):
+class _Style[S]:
     """Plans the schedules of one batch."""
 
     def __init__(
@@ -246,7 +244,7 @@ class _Style(Generic[S]):
             plan.append((Receive, target, random.choice(old)))
 
 
-def _merge(crdt: Crdt[S], *, hasty: bool) -> Callable[[S, S], S]:
+def _merge[S](crdt: Crdt[S], *, hasty: bool) -> Callable[[S, S], S]:
     """Return the function that gives one replica what another has."""
     if not hasty:
         return lambda mine, theirs: crdt.merge(mine, crdt.copy(theirs))
@@ -256,7 +254,7 @@ def _merge(crdt: Crdt[S], *, hasty: bool) -> Callable[[S, S], S]:
     return lambda mine, theirs: delta.apply(mine, clone(delta.make(theirs, delta.summary(mine))))
 
 
-class _Run(Generic[S]):
+class _Run[S]:
     """Performs the steps of one plan as a network would, and checks the final states."""
 
     def __init__(
@@ -334,7 +332,7 @@ def _schedule(replicas: int, plan: Sequence[Step]) -> Schedule:
     return Schedule(replicas, tuple(kind(*fields) for kind, *fields in plan), stepwise=True)
 
 
-class LongRuns(Generic[S]):
+class LongRuns[S]:
     """Searches batches of long schedules, each of up to ``longest`` steps and a final exchange."""
 
     def __init__(self, crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int) -> None:

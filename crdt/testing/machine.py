@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain, cycle, islice, pairwise, product
-from typing import Generic, TypeVar
 
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
@@ -45,8 +44,6 @@ from crdt.testing.schedule import (
 from crdt.testing.search import Breach, checked
 from crdt.testing.subject import Crdt
 from crdt.testing.wiring import check_operations
-
-S = TypeVar("S")
 
 _NUMBERS = st.integers(0, 7)
 _PREFIXES = (4, 8)
@@ -115,7 +112,7 @@ class ConvergenceMachine(RuleBasedStateMachine):
             raise broken
 
 
-def _permitted(crdt: Crdt[S], schedule: Schedule) -> list[Schedule]:
+def _permitted[S](crdt: Crdt[S], schedule: Schedule) -> list[Schedule]:
     """Return ``schedule``, or one for each path if the type does not mix messages with merges.
 
     With a server, messages between two clients are rerouted.
@@ -144,7 +141,7 @@ def _parts(schedule: Schedule) -> Iterator[Schedule]:
         yield replace(schedule, events=pair)
 
 
-class _Judge(Generic[S]):
+class _Judge[S]:
     """Checks schedules, and keeps each report, because Hypothesis replays a failure."""
 
     def __init__(self, crdt: Crdt[S], laws: list[RunLaw[S]], pools: Pools) -> None:
@@ -194,7 +191,7 @@ class _Judge(Generic[S]):
         return None
 
 
-def convergence_machine(crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMachine]:
+def convergence_machine[S](crdt: Crdt[S], replicas: int = 3) -> type[ConvergenceMachine]:
     """Create a state machine with 2 to 8 ``replicas``; its ``TestCase`` runs under pytest.
 
     Raises ValueError if ``replicas`` is out of range or no operation changes the type's view.

@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from itertools import product
 from numbers import Number
-from typing import Any, TypeVar
+from typing import Any
 
 from crdt.testing.render import render, short
 from crdt.testing.subject import Allowed, Crdt, Did, Meaning
@@ -32,8 +32,6 @@ __all__ = [
     "sequence",
     "total",
 ]
-
-S = TypeVar("S")
 
 
 def total(done: Sequence[Did]) -> int:
@@ -211,13 +209,13 @@ def reads_views(meaning: Meaning | None) -> bool:
     return meaning is sequence or all(meaning is not known for known, _ in _KNOWN)
 
 
-def ignored_operations(crdt: Crdt[S]) -> list[str]:
+def ignored_operations[S](crdt: Crdt[S]) -> list[str]:
     """Return the operations of ``crdt`` that its built-in meaning does not recognize."""
     known = (names for meaning, names in _KNOWN if crdt.meaning is meaning)
     return [name for names in known for name in crdt.operations if name not in names]
 
 
-def check_names(crdt: Crdt[S]) -> None:
+def check_names[S](crdt: Crdt[S]) -> None:
     """Raise ValueError if ``crdt`` uses a built-in meaning that matches none of its operations."""
     for meaning, names in _KNOWN:
         if crdt.meaning is meaning and not any(name in crdt.operations for name in names):

@@ -15,7 +15,7 @@ counter. The summary says so.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 from crdt.testing.copies import clone
 from crdt.testing.laws import Contrast
@@ -24,13 +24,11 @@ from crdt.testing.run_laws import agreement, specification, validity
 from crdt.testing.schedule import Do, Event, Pull, Receive, Schedule, Send, Sync
 from crdt.testing.subject import Crdt, Delta, Transfer
 
-S = TypeVar("S")
-
 MIXED = "mixed paths"
 _PATHS = {Receive: "effect", Sync: "merge", Send: "merge", Pull: "delta"}
 
 
-def paths(crdt: Crdt[S]) -> list[str]:
+def paths[S](crdt: Crdt[S]) -> list[str]:
     """Return the fields by which ``crdt`` replicates."""
     given = {
         "effect": crdt.effect is not None,
@@ -59,7 +57,7 @@ class _Doubt(NamedTuple):
         return _Doubt(self.possible | other.possible, unfinished)
 
 
-class MixedNetwork(Watched[S]):
+class MixedNetwork[S](Watched[S]):
     """A network in which a sync carries a state and a pull deltas; ``seen`` is the lower bound.
 
     An immediate pull is a complete transfer, and a delayed one is a single delta.
@@ -198,7 +196,7 @@ class MixedNetwork(Watched[S]):
         }
 
 
-def _run(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def _run[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check the invariant, the meaning and the agreement of views after each step."""
     network = MixedNetwork(crdt, schedule.names)
     valid = validity(network)
@@ -216,7 +214,7 @@ def _run(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     return None
 
 
-def mixed_paths(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def mixed_paths[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check a run with several paths; a failure that merges alone cause belongs to other laws."""
     mismatch = _run(crdt, schedule)
     if mismatch is None:

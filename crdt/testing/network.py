@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from copy import copy
 from dataclasses import dataclass, replace
-from typing import Any, Generic, TypeVar, assert_never, cast
+from typing import Any, assert_never, cast
 
 from crdt.testing.copies import clone, fingerprint, frozen, snapshot
 from crdt.testing.final_sync import synchronize
@@ -39,8 +39,6 @@ from crdt.testing.schedule import (
 )
 from crdt.testing.subject import SKIPPED, At, Crdt, Delta, Did, Transfer, emitted
 
-S = TypeVar("S")
-
 NOTHING = object()
 """The saved data of a replica that has never saved."""
 _ROUNDS = 4
@@ -53,24 +51,24 @@ def delta_rounds(operations: int) -> int:
     return 64 + 16 * operations
 
 
-def may_receive(crdt: Crdt[S], seen: frozenset[int], number: int, needs: frozenset[int]) -> bool:
+def may_receive[S](crdt: Crdt[S], seen: frozenset[int], number: int, needs: frozenset[int]) -> bool:
     """Return whether a replica that has ``seen`` may receive an operation that ``needs`` others."""
     return crdt.duplicates if number in seen else needs <= seen
 
 
-def needed(crdt: Crdt[S], seen: frozenset[int], own: Callable[[int], bool]) -> frozenset[int]:
+def needed[S](crdt: Crdt[S], seen: frozenset[int], own: Callable[[int], bool]) -> frozenset[int]:
     """Return the operations that must arrive before one whose origin had ``seen`` these."""
     if crdt.delivery == "causal":
         return seen
     return frozenset(filter(own, seen) if crdt.delivery == "fifo" else ())
 
 
-def stored(crdt: Crdt[S], state: S) -> object:
+def stored[S](crdt: Crdt[S], state: S) -> object:
     """Return what a replica saves of ``state``."""
     return crdt.copy(state) if crdt.form is None else clone(crdt.form.dump(state))
 
 
-def restarted(crdt: Crdt[S], saved: object, at: At) -> S:
+def restarted[S](crdt: Crdt[S], saved: object, at: At) -> S:
     """Return the state of a replica that restarts from what it has ``saved``."""
     if saved is NOTHING:
         state = crdt.new(at.replica)
@@ -82,7 +80,7 @@ def restarted(crdt: Crdt[S], saved: object, at: At) -> S:
 
 
 @dataclass(frozen=True)
-class DeltaPayload(Generic[S]):
+class DeltaPayload[S]:
     """A ``delta`` for the summary ``asked``, with the sender's own ``summary``."""
 
     by: Delta[S]
@@ -92,7 +90,7 @@ class DeltaPayload(Generic[S]):
 
 
 @dataclass(frozen=True)
-class Message(Generic[S]):
+class Message[S]:
     """A message in transit: a full state, or a delta with the sender's summary."""
 
     source: int
@@ -101,7 +99,7 @@ class Message(Generic[S]):
     seen: frozenset[int]
 
 
-class Network(Generic[S]):
+class Network[S]:
     """Replicas, their clocks, and every message sent between them."""
 
     def __init__(self, crdt: Crdt[S], names: tuple[str, ...], *, deltas: bool = False) -> None:
@@ -324,7 +322,7 @@ class Network(Generic[S]):
             if briefly and complete:
                 return
             # A partial delta may change only what the view and `equal` ignore.
-            unchanged = all(map(crdt.same, before, self.states)) and (
+            unchanged = all(map(crdt.same, before, self.states, strict=False)) and (
                 complete or summaries == self._summaries()
             )
             quiet = quiet + 1 if unchanged else 0
@@ -356,7 +354,7 @@ class Network(Generic[S]):
         return [did for did in self.done if did.number in self.seen[replica]]
 
 
-def remaining(network: Network[S]) -> list[Receive]:
+def remaining[S](network: Network[S]) -> list[Receive]:
     """Return the deliveries of the operations that each replica lacks, in execution order."""
     broadcast = () if network.crdt.effect is None else network.done
     return [
@@ -367,12 +365,12 @@ def remaining(network: Network[S]) -> list[Receive]:
     ]
 
 
-def view_of(network: Network[S], replica: int) -> object:
+def view_of[S](network: Network[S], replica: int) -> object:
     """Return the current view of ``replica``."""
     return network._view(replica)  # noqa: SLF001 - same module
 
 
-class Watched(Network[S]):
+class Watched[S](Network[S]):
     """A network that computes a replica's view once after each event that touches the replica."""
 
     def __init__(self, crdt: Crdt[S], names: tuple[str, ...]) -> None:
@@ -389,7 +387,7 @@ class Watched(Network[S]):
         return self._views[replica]
 
 
-def forked(network: Network[S], changing: Iterable[int] | None = None) -> Network[S]:
+def forked[S](network: Network[S], changing: Iterable[int] | None = None) -> Network[S]:
     """Return a network that continues independently from copies of the current states.
 
     With ``changing``, the states of the other replicas are shared and must not change.
@@ -405,21 +403,21 @@ def forked(network: Network[S], changing: Iterable[int] | None = None) -> Networ
     return fork
 
 
-def operands(network: Network[S]) -> list[S]:
+def operands[S](network: Network[S]) -> list[S]:
     """Return the replicas' states for ``merged``, in the form that it copies fastest."""
     if network.crdt.copy is not clone:
         return network.states
     return list(map(network._captured, range(len(network.states))))  # noqa: SLF001 - same module
 
 
-def by_deltas(crdt: Crdt[S]) -> Crdt[S]:
+def by_deltas[S](crdt: Crdt[S]) -> Crdt[S]:
     """Return a description whose merge requests deltas until the summary stops changing."""
     if crdt.delta is None or crdt.only_deltas:
         return crdt
     return replace(crdt, merge=Transfer(crdt.delta, crdt.merge))
 
 
-def played(crdt: Crdt[S], schedule: Schedule, *, deltas: bool = False) -> Network[S]:
+def played[S](crdt: Crdt[S], schedule: Schedule, *, deltas: bool = False) -> Network[S]:
     """Run ``schedule`` on a new network and return the network."""
     network = Network(crdt, schedule.names, deltas=deltas)
     for event in schedule.events:

@@ -10,7 +10,6 @@ from dataclasses import replace
 from functools import cached_property
 from itertools import pairwise, product
 from random import Random
-from typing import Generic, TypeVar
 
 from crdt.testing.arguments import Pools
 from crdt.testing.batches import BATCH, is_state, joins_messages
@@ -20,8 +19,6 @@ from crdt.testing.mixed import MIXED, paths
 from crdt.testing.schedule import Do, Pull, Schedule, Send, Sync
 from crdt.testing.subject import At, Crdt
 from crdt.testing.trials import trial
-
-S = TypeVar("S")
 
 PERIODS = {MIXED: 4, BATCH: 10}
 """Each law gets one schedule for this many ordinary ones."""
@@ -34,7 +31,7 @@ _LENGTHS = (0.1, 0.15, 0.2, 0.3, 0.5)
 _SHORTEST = 4
 
 
-def _any_operation(crdt: Crdt[S], pools: Pools, test: Callable[[Crdt[S], Do], bool]) -> bool:
+def _any_operation[S](crdt: Crdt[S], pools: Pools, test: Callable[[Crdt[S], Do], bool]) -> bool:
     """Return whether ``test``, which performs an operation up to twice, holds for one of them."""
     for name, at in product(pools, (0, -1)):
         do = Do(0, name, tuple(pool[at] for pool in pools[name]))
@@ -44,12 +41,12 @@ def _any_operation(crdt: Crdt[S], pools: Pools, test: Callable[[Crdt[S], Do], bo
     return False
 
 
-def _is_unjoinable(crdt: Crdt[S], do: Do) -> bool:
+def _is_unjoinable[S](crdt: Crdt[S], do: Do) -> bool:
     state, message = crdt.emit(do.operation, crdt.new("a"), At("a", 1), do.arguments)
     return message is not None and not is_state(crdt, message, state)
 
 
-def _is_anonymous(crdt: Crdt[S], do: Do) -> bool:
+def _is_anonymous[S](crdt: Crdt[S], do: Do) -> bool:
     """Return whether two such operations both count, but a receiver cannot tell them apart."""
     writer, first = crdt.emit(do.operation, crdt.new("a"), At("a", 1), do.arguments)
     writer, second = crdt.emit(do.operation, writer, At("a", 2), do.arguments)
@@ -60,7 +57,7 @@ def _is_anonymous(crdt: Crdt[S], do: Do) -> bool:
     return alike and not crdt.agree(receiver, writer)
 
 
-def _cannot_merge_gaps(crdt: Crdt[S], pools: Pools) -> bool:
+def _cannot_merge_gaps[S](crdt: Crdt[S], pools: Pools) -> bool:
     """Return whether messages may leave gaps in a state that does not record which ones it has.
 
     A counter that adds each message and merges by maximum is such a type.
@@ -68,7 +65,7 @@ def _cannot_merge_gaps(crdt: Crdt[S], pools: Pools) -> bool:
     return crdt.delivery == "any" and _any_operation(crdt, pools, _is_anonymous)
 
 
-def limits(crdt: Crdt[S], pools: Pools, laws: Collection[str]) -> list[str]:
+def limits[S](crdt: Crdt[S], pools: Pools, laws: Collection[str]) -> list[str]:
     """Describe, in lines for a person, what the two laws leave out for this type."""
     lines = []
     if MIXED in laws and _cannot_merge_gaps(crdt, pools):
@@ -79,7 +76,7 @@ def limits(crdt: Crdt[S], pools: Pools, laws: Collection[str]) -> list[str]:
     return lines
 
 
-class _Mixer(Builder[S]):
+class _Mixer[S](Builder[S]):
     """Builds one schedule that uses the paths ``used``."""
 
     def __init__(
@@ -139,7 +136,7 @@ class _Mixer(Builder[S]):
             self.duplicate()
 
 
-class PathSchedules(Generic[S]):
+class PathSchedules[S]:
     """The schedules that accompany the ordinary ones of a search."""
 
     def __init__(

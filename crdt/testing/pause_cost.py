@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from time import perf_counter
-from typing import TypeVar
 
 from crdt.testing.arguments import Pools
 from crdt.testing.mixed import paths
@@ -28,8 +27,6 @@ from crdt.testing.schedule import (
 from crdt.testing.subject import Crdt
 from crdt.testing.trials import trial
 
-S = TypeVar("S")
-
 _GROWTH = 8
 """The factor between one pause and the next."""
 _SLOWDOWN = 10
@@ -40,7 +37,7 @@ _RETREAT = _GROWTH**3
 """The factor between the first slow pause and one that is cheap enough for a search."""
 
 
-def _history(
+def _history[S](
     crdt: Crdt[S], pools: Pools, names: Sequence[str], ticks: int, *, pushes: bool
 ) -> Schedule:
     """Return a schedule with each operation and an exchange, both before and after a pause."""
@@ -61,7 +58,7 @@ def _history(
     return Schedule(2, tuple(events))
 
 
-def _read(network: Network[S]) -> None:
+def _read[S](network: Network[S]) -> None:
     """Call the functions of the type that no event calls."""
     crdt = network.crdt
     (a, b) = network.states
@@ -77,7 +74,7 @@ def _read(network: Network[S]) -> None:
         crdt.form.load(crdt.form.dump(a))
 
 
-def affordable(
+def affordable[S](
     crdt: Crdt[S],
     pools: Pools,
     openings: Sequence[str],

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import cycle
 from random import Random
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 
 from crdt.testing.arguments import Pools
 from crdt.testing.generator import Builder, Case
@@ -21,8 +21,6 @@ from crdt.testing.pause_cost import affordable
 from crdt.testing.phases import starters
 from crdt.testing.schedule import Do, Event, Pause, Schedule
 from crdt.testing.subject import Crdt
-
-S = TypeVar("S")
 
 _LONGEST = 10**18
 """About 31 years in nanoseconds. Added to today's Unix time, it still fits in 63 bits."""
@@ -45,12 +43,12 @@ _CONFLICTS: tuple[tuple[_Likeness, _Likeness], ...] = (
 """The first and the remaining arguments of an operation that may undo the first operation."""
 
 
-def pause_limit(crdt: Crdt[S]) -> int:
+def pause_limit[S](crdt: Crdt[S]) -> int:
     """Return how many ticks the pauses of one schedule may take together."""
     return _LONGEST if crdt.pauses is None or crdt.pauses is True else int(crdt.pauses)
 
 
-def within_limit(crdt: Crdt[S], schedule: Schedule) -> Schedule:
+def within_limit[S](crdt: Crdt[S], schedule: Schedule) -> Schedule:
     """Remove the pauses that would take ``schedule`` beyond :func:`pause_limit`."""
     left = pause_limit(crdt)
     events: list[Event] = []
@@ -62,7 +60,7 @@ def within_limit(crdt: Crdt[S], schedule: Schedule) -> Schedule:
     return replace(schedule, events=tuple(events))
 
 
-class _Pausing(Builder[S]):
+class _Pausing[S](Builder[S]):
     """Builds one schedule with pauses."""
 
     def scattered(self, pauses: Sequence[Pause], longest: int) -> None:
@@ -117,7 +115,7 @@ class _Pausing(Builder[S]):
         self._spread()
 
 
-class PauseSchedules(Generic[S]):
+class PauseSchedules[S]:
     """The schedules that end a search; ``note`` receives a line if their pauses are cut short."""
 
     def __init__(

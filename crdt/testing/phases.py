@@ -12,14 +12,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import count
 from random import Random
-from typing import Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
 from crdt.testing.arguments import Pools
 from crdt.testing.schedule import NAMES, Do, typical_replica
 from crdt.testing.subject import At, Crdt
 from crdt.testing.trials import trial
-
-S = TypeVar("S")
 
 Writers = Literal["hub", "spokes", "all"]
 Exchange = Literal["none", "to the hub", "from the hub", "all"]
@@ -54,7 +52,7 @@ class Plan(NamedTuple):
     values: Values
 
 
-def _starts(crdt: Crdt[S], pools: Pools, name: str) -> bool:
+def _starts[S](crdt: Crdt[S], pools: Pools, name: str) -> bool:
     """Return whether an operation can change the view of a new replica, as a remove cannot."""
     replica = typical_replica(crdt)
     writer = NAMES[replica]
@@ -69,12 +67,12 @@ def _starts(crdt: Crdt[S], pools: Pools, name: str) -> bool:
     return False
 
 
-def starters(crdt: Crdt[S], pools: Pools) -> list[str]:
+def starters[S](crdt: Crdt[S], pools: Pools) -> list[str]:
     """Return the operations that can change the view of a new replica, or all if none can."""
     return [name for name in pools if _starts(crdt, pools, name)] or list(pools)
 
 
-def plans(crdt: Crdt[S], pools: Pools, random: Random) -> Iterator[Plan]:
+def plans[S](crdt: Crdt[S], pools: Pools, random: Random) -> Iterator[Plan]:
     """Yield distinct plans without end."""
     choice = random.choice
     first = starters(crdt, pools)

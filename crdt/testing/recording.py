@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
 from itertools import groupby
-from typing import TypeVar, assert_never
+from typing import assert_never
 
 from crdt.testing.failures import Caught
 from crdt.testing.laws import logged, packet
@@ -36,8 +36,6 @@ from crdt.testing.schedule import (
     is_possible,
 )
 from crdt.testing.subject import Crdt, Operation, Transfer
-
-S = TypeVar("S")
 
 FOLDED = 12
 """A report abbreviates a run of at least this many similar steps."""
@@ -119,7 +117,7 @@ class Recording:
     states: tuple[str, ...] = ()
 
 
-class _Observed(Network[S]):
+class _Observed[S](Network[S]):
     """A network that describes its deltas in ``log``."""
 
     def __init__(self, crdt: Crdt[S], names: tuple[str, ...], *, deltas: bool) -> None:
@@ -177,7 +175,7 @@ class _Observed(Network[S]):
         return delivered
 
 
-class _ObservedMix(MixedNetwork[S]):
+class _ObservedMix[S](MixedNetwork[S]):
     """Like :class:`_Observed`, for a run that mixes paths."""
 
     def __init__(self, crdt: Crdt[S], names: tuple[str, ...]) -> None:
@@ -194,7 +192,7 @@ class _ObservedMix(MixedNetwork[S]):
         return "deltas" if self.crdt.only_deltas else "state"
 
 
-def _arrow(network: Network[S], event: Sync | Send | Pull | Deliver) -> Arrow | None:
+def _arrow[S](network: Network[S], event: Sync | Send | Pull | Deliver) -> Arrow | None:
     """Return the arrow for a message event, or None if there is nothing to deliver."""
     count = len(network.messages)
     if not is_possible(network.crdt, event):
@@ -212,7 +210,7 @@ def _arrow(network: Network[S], event: Sync | Send | Pull | Deliver) -> Arrow | 
     return Arrow(event.source, event.target, count, way)
 
 
-def _received(network: Network[S], event: Receive) -> Drawn | None:
+def _received[S](network: Network[S], event: Receive) -> Drawn | None:
     if not network.done:
         return None
     did = network.done[event.operation % len(network.done)]
@@ -222,7 +220,7 @@ def _received(network: Network[S], event: Receive) -> Drawn | None:
     return Arrow(origin, event.replica, did.number, Way.TAKEN, "op")
 
 
-def _mark(network: Network[S], event: Do | Save | Restart | Rewind) -> Mark:
+def _mark[S](network: Network[S], event: Do | Save | Restart | Rewind) -> Mark:
     lane = event.replica
     clock = network.clocks[event.replica]
     if isinstance(event, Do):
@@ -235,7 +233,7 @@ def _mark(network: Network[S], event: Do | Save | Restart | Rewind) -> Mark:
     return Mark(lane, "saves its state" if isinstance(event, Save) else "restarts")
 
 
-def _shape(network: Network[S], event: Event) -> Drawn | None:
+def _shape[S](network: Network[S], event: Event) -> Drawn | None:
     """Return the shape of the event that ``network`` applies next."""
     match event:
         case Do() | Save() | Restart() | Rewind():
@@ -272,7 +270,7 @@ def _describe(names: tuple[str, ...], drawn: Drawn) -> str:
             assert_never(drawn)
 
 
-def described(network: Network[S], events: Iterable[Event]) -> Iterator[str]:
+def described[S](network: Network[S], events: Iterable[Event]) -> Iterator[str]:
     """Apply ``events`` to ``network``, and describe those that were applicable."""
     for event in events:
         drawn = _shape(network, event)
@@ -280,7 +278,7 @@ def described(network: Network[S], events: Iterable[Event]) -> Iterator[str]:
             yield _describe(network.names, drawn)
 
 
-def record(
+def record[S](
     crdt: Crdt[S],
     schedule: Schedule,
     *,
@@ -334,7 +332,7 @@ def record(
     return Recording(names, tuple(steps), states=states)
 
 
-def outline(crdt: Crdt[S], schedule: Schedule) -> Recording:
+def outline[S](crdt: Crdt[S], schedule: Schedule) -> Recording:
     """Record the events of ``schedule`` without views, and without calling the type."""
 
     def nothing(*_: object) -> None:
@@ -372,5 +370,5 @@ def folded(recording: Recording) -> list[tuple[int, Step]]:
     return shown
 
 
-def _views(network: Network[S]) -> tuple[str, ...]:
+def _views[S](network: Network[S]) -> tuple[str, ...]:
     return tuple(short(network.crdt.view(state)) for state in network.states)

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import permutations
-from typing import TypeVar
 
 from crdt.testing.batches import BATCH
 from crdt.testing.catalogue import laws_of
@@ -25,8 +24,6 @@ from crdt.testing.schedule import Schedule, paused_ticks
 from crdt.testing.source import source
 from crdt.testing.subject import Crdt
 from crdt.testing.wiring import culprit
-
-S = TypeVar("S")
 
 _SAME_OPERATIONS = "states that include the same operations have the same view"
 _REFUSALS = (
@@ -188,12 +185,12 @@ def _packets(recording: Recording) -> list[str]:
     return ["", heading, *lines] if lines else []
 
 
-def _requests(crdt: Crdt[S], law: Law[S]) -> bool:
+def _requests[S](crdt: Crdt[S], law: Law[S]) -> bool:
     """Return whether ``law`` may request deltas, itself or through each merge."""
     return crdt.only_deltas or law.name in laws_of("delta")
 
 
-def _requested(
+def _requested[S](
     crdt: Crdt[S], law: StateLaw[S], states: Sequence[S], schedule: Schedule
 ) -> tuple[str, ...]:
     """Check a law about states again, and describe the deltas that it requests."""
@@ -238,7 +235,7 @@ def view_table(recording: Recording) -> str:
     return table(rows)
 
 
-def reported(crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast) -> Report:
+def reported[S](crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast) -> Report:
     """Replay a schedule that violates ``law`` and build its report."""
     settles = drains = False
     deltas = contrast.deltas
@@ -261,7 +258,7 @@ def reported(crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast)
     )
 
 
-def _exemption(crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast) -> str:
+def _exemption[S](crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast) -> str:
     """Name the option for a type whose protocol rules this history out."""
     if law.name == MIXED and is_mixed(schedule):
         return "if your replicas never use these paths together, pass Crdt(mixed=False)"
@@ -274,14 +271,14 @@ def _exemption(crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contras
     return ""
 
 
-def _transfers(crdt: Crdt[S], contrast: Contrast) -> str:
+def _transfers[S](crdt: Crdt[S], contrast: Contrast) -> str:
     """Explain the word merge to a user who wrote none."""
     if crdt.only_deltas and "merge" in contrast.left + contrast.right:
         return "the type has no `merge`, so merge(x, y) is x after it has requested all deltas of y"
     return ""
 
 
-def reported_unreplayed(
+def reported_unreplayed[S](
     crdt: Crdt[S], law: Law[S], schedule: Schedule, contrast: Contrast
 ) -> Report:
     """Build the report of a schedule that cannot be replayed, because the type no longer runs."""
@@ -291,7 +288,7 @@ def reported_unreplayed(
     return replace(report, headline=headline, remark=STOPPED)
 
 
-def reported_states(
+def reported_states[S](
     crdt: Crdt[S], law: StateLaw[S], states: Sequence[S], contrast: Contrast
 ) -> Report:
     """Build the report for states that violate ``law``."""
@@ -304,7 +301,7 @@ def reported_states(
     return replace(report, remark=_transfers(crdt, contrast))
 
 
-def _headline(crdt: Crdt[S], contrast: Contrast) -> str:
+def _headline[S](crdt: Crdt[S], contrast: Contrast) -> str:
     """Name the function that raised an exception, because the law is incidental."""
     if contrast.error is None:
         return ""

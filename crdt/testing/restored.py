@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
-from typing import TypeVar
 
 from crdt.testing.copies import fingerprint
 from crdt.testing.laws import Contrast, States, after_operations, continued, contrast
@@ -22,17 +21,15 @@ from crdt.testing.render import short
 from crdt.testing.schedule import Deliver, Do, Event, Heal, Receive, Schedule, Sync
 from crdt.testing.subject import Crdt, Form
 
-S = TypeVar("S")
-
 _REPEATS = range(12)
 """A difference after operations counts if it recurs this often, as one by chance does not."""
 
 
-def _reloaded(crdt: Crdt[S], form: Form[S], state: S) -> S:
+def _reloaded[S](crdt: Crdt[S], form: Form[S], state: S) -> S:
     return form.load(form.dump(crdt.copy(state)))
 
 
-def _messages(network: Network[S], replica: int, operations: int) -> Iterator[Event]:
+def _messages[S](network: Network[S], replica: int, operations: int) -> Iterator[Event]:
     """Yield the messages that can reach ``replica``, old ones first, and then its own."""
     others = [other for other in range(len(network.names)) if other != replica]
     if network.crdt.effect is not None:
@@ -50,13 +47,13 @@ def _messages(network: Network[S], replica: int, operations: int) -> Iterator[Ev
         yield from (Sync(replica, other) for other in others)
 
 
-def _restored(network: Network[S], form: Form[S], replica: int) -> Network[S]:
+def _restored[S](network: Network[S], form: Form[S], replica: int) -> Network[S]:
     fork = forked(network)
     fork.states[replica] = _reloaded(network.crdt, form, network.states[replica])
     return fork
 
 
-def _beside(
+def _beside[S](
     network: Network[S], form: Form[S], replica: int, events: Sequence[Event]
 ) -> Contrast | None:
     """Apply ``events`` with and without a reload of ``replica``, and compare the views."""
@@ -79,7 +76,7 @@ def _beside(
     return None
 
 
-def _is_repeatable(
+def _is_repeatable[S](
     network: Network[S], form: Form[S], replica: int, events: Sequence[Event]
 ) -> bool:
     """Return whether two reloads lead to the same data, which new or random IDs prevent."""
@@ -91,7 +88,7 @@ def _is_repeatable(
     return dumps[0] == dumps[1]
 
 
-def _carried_on(crdt: Crdt[S], form: Form[S], schedule: Schedule) -> Contrast | None:
+def _carried_on[S](crdt: Crdt[S], form: Form[S], schedule: Schedule) -> Contrast | None:
     """Check each restored replica as a receiver, and then as a writer."""
     network = played(crdt, schedule)
     does = [event for event in schedule.events if isinstance(event, Do)]
@@ -116,7 +113,7 @@ def _carried_on(crdt: Crdt[S], form: Form[S], schedule: Schedule) -> Contrast | 
     return None
 
 
-def _updated(crdt: Crdt[S], form: Form[S], state: S, schedule: Schedule) -> Contrast | None:
+def _updated[S](crdt: Crdt[S], form: Form[S], state: S, schedule: Schedule) -> Contrast | None:
     """Perform the same operations on a reloaded state and on a copy, and compare the results.
 
     If the operations make random tags, two plain copies differ too. Then only views are compared.
@@ -144,7 +141,7 @@ def _updated(crdt: Crdt[S], form: Form[S], state: S, schedule: Schedule) -> Cont
     return None
 
 
-def round_trip(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
+def round_trip[S](crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
     """Check that a deserialized state compares, merges and updates like the original."""
     form = crdt.form
     if form is None:

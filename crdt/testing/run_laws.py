@@ -7,7 +7,7 @@ several laws in one run.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from crdt.testing.copies import UNKNOWN, snapshot
 from crdt.testing.invariants import holds
@@ -17,10 +17,8 @@ from crdt.testing.render import render, short
 from crdt.testing.schedule import Do, Restart, Schedule
 from crdt.testing.subject import Allowed, Crdt
 
-S = TypeVar("S")
 
-
-def inflation(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def inflation[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check that merging with the state before an operation does not undo the operation."""
     network = Network(crdt, schedule.names)
     for event in schedule.events:
@@ -40,7 +38,7 @@ def inflation(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     return None
 
 
-def _merged_packets(crdt: Crdt[S], mine: S, theirs: S) -> tuple[str, ...]:
+def _merged_packets[S](crdt: Crdt[S], mine: S, theirs: S) -> tuple[str, ...]:
     """Describe the deltas of a merge, if a transfer serves as the merge."""
     log: list[str] = []
     if crdt.only_deltas and crdt.delta is not None:
@@ -48,7 +46,7 @@ def _merged_packets(crdt: Crdt[S], mine: S, theirs: S) -> tuple[str, ...]:
     return tuple(log)
 
 
-def converged(crdt: Crdt[S], network: Network[S]) -> Contrast | None:
+def converged[S](crdt: Crdt[S], network: Network[S]) -> Contrast | None:
     """Check that all replicas have the view of the first."""
     first = network.states[0]
     for name, state in zip(network.names[1:], network.states[1:], strict=True):
@@ -59,7 +57,7 @@ def converged(crdt: Crdt[S], network: Network[S]) -> Contrast | None:
     return None
 
 
-def _watched(network: Network[S], schedule: Schedule, watch: Watch) -> Contrast | None:
+def _watched[S](network: Network[S], schedule: Schedule, watch: Watch) -> Contrast | None:
     """Run ``schedule`` and check every replica after every step."""
     for event in schedule.events:
         network.step(event)
@@ -68,11 +66,11 @@ def _watched(network: Network[S], schedule: Schedule, watch: Watch) -> Contrast 
     return None
 
 
-def _everywhere(network: Network[S], watch: Watch) -> Contrast | None:
+def _everywhere[S](network: Network[S], watch: Watch) -> Contrast | None:
     return next(filter(None, map(watch, range(len(network.names)))), None)
 
 
-def agreement(network: Network[S]) -> Watch:
+def agreement[S](network: Network[S]) -> Watch:
     """Watch that any two states that include the same operations have the same view."""
     crdt = network.crdt
     first: dict[frozenset[int], tuple[int, Any]] = {}
@@ -96,7 +94,7 @@ def agreement(network: Network[S]) -> Watch:
     return watch
 
 
-def convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def convergence[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check that all replicas have the same view after a full exchange."""
     network = Network(crdt, schedule.names)
     mismatch = _watched(
@@ -107,13 +105,13 @@ def convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     return settled(network, schedule)
 
 
-def settled(network: Network[S], schedule: Schedule) -> Contrast | None:
+def settled[S](network: Network[S], schedule: Schedule) -> Contrast | None:
     """End the check of :func:`convergence` on a network that has run ``schedule``."""
     network.settle(briefly=schedule.stepwise)
     return converged(network.crdt, network)
 
 
-def operation_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def operation_convergence[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check that replicas that have applied the same messages have the same view."""
     network = Network(crdt, schedule.names)
     mismatch = _watched(network, schedule, agreement(network))
@@ -122,13 +120,13 @@ def operation_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     return drained(network, schedule)
 
 
-def drained(network: Network[S], _: Schedule) -> Contrast | None:
+def drained[S](network: Network[S], _: Schedule) -> Contrast | None:
     """End the check of :func:`operation_convergence` on a network that has run a schedule."""
     network.drain()
     return converged(network.crdt, network)
 
 
-def _complete_transfers(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def _complete_transfers[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check every view in a run whose messages are each replaced by a complete delta transfer."""
 
     def run(subject: Crdt[S]) -> Contrast | None:
@@ -144,7 +142,7 @@ def _complete_transfers(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     return None if mismatch is None or (not crdt.only_deltas and run(crdt)) else mismatch
 
 
-def delta_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def delta_convergence[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check that replicas that exchange only deltas converge on the merge of their states.
 
     A wrong delta can damage a state so that the final states still agree. A stepwise check
@@ -180,7 +178,7 @@ def delta_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     return with_states(mismatch, final, made)
 
 
-def specification(network: Network[S]) -> Watch:
+def specification[S](network: Network[S]) -> Watch:
     """Watch that each view is the specified result of the operations that it includes."""
     crdt = network.crdt
     expected: dict[frozenset[int], object] = {}
@@ -201,7 +199,7 @@ def specification(network: Network[S]) -> Watch:
     return watch
 
 
-def meaning(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def meaning[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check every view against the type's specification after every step."""
     network = Network(crdt, schedule.names)
     mismatch = _watched(network, schedule, specification(network))
@@ -210,13 +208,13 @@ def meaning(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     return specified(network, schedule)
 
 
-def specified(network: Network[S], schedule: Schedule) -> Contrast | None:
+def specified[S](network: Network[S], schedule: Schedule) -> Contrast | None:
     """End the check of :func:`meaning` on a network that has run ``schedule``."""
     network.settle(briefly=schedule.stepwise)
     return specification(network)(0)
 
 
-def validity(network: Network[S]) -> Watch:
+def validity[S](network: Network[S]) -> Watch:
     """Watch that each state satisfies the type's invariant, which may also use ``assert``."""
     crdt = network.crdt
 
@@ -236,7 +234,7 @@ def validity(network: Network[S]) -> Watch:
     return watch
 
 
-def invariant(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def invariant[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check the invariant in every state of a run with states, and of one with deltas."""
 
     def run(network: Network[S]) -> Contrast | None:

@@ -13,14 +13,11 @@ transfer unless it is delayed.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from hypothesis import strategies as st
 from hypothesis.strategies import SearchStrategy
 
 from crdt.testing.subject import Crdt
-
-S = TypeVar("S")
 
 NAMES = "abcdefgh"
 SERVER = 0
@@ -169,19 +166,19 @@ def paused_ticks(schedule: Schedule) -> int:
     return sum(event.ticks for event in schedule.events if isinstance(event, Pause))
 
 
-def linked(crdt: Crdt[S], source: int, target: int) -> bool:
+def linked[S](crdt: Crdt[S], source: int, target: int) -> bool:
     """Return whether two replicas can exchange messages, as two clients of a server cannot."""
     return not crdt.server or SERVER in {source, target}
 
 
-def is_possible(crdt: Crdt[S], event: Event) -> bool:
+def is_possible[S](crdt: Crdt[S], event: Event) -> bool:
     """Return False for a message between two clients, and for a restart of their server."""
     if isinstance(event, Sync | Send | Pull):
         return linked(crdt, event.source, event.target)
     return not (crdt.server and event == Restart(SERVER))
 
 
-def routed(crdt: Crdt[S], event: Event) -> Event:
+def routed[S](crdt: Crdt[S], event: Event) -> Event:
     """Return ``event`` if it is possible, and otherwise a similar one that is."""
     if is_possible(crdt, event):
         return event
@@ -191,7 +188,7 @@ def routed(crdt: Crdt[S], event: Event) -> Event:
     return replace(event, target=SERVER) if pushes else replace(event, source=SERVER)
 
 
-def typical_replica(crdt: Crdt[S]) -> int:
+def typical_replica[S](crdt: Crdt[S]) -> int:
     """Return the first replica that is no server, because a server may perform no operations."""
     return SERVER + 1 if crdt.server else 0
 
@@ -209,7 +206,7 @@ def pairs(replicas: int) -> SearchStrategy[tuple[int, int]]:
     )
 
 
-def operations(crdt: Crdt[S], replicas: int) -> SearchStrategy[Event]:
+def operations[S](crdt: Crdt[S], replicas: int) -> SearchStrategy[Event]:
     """Generate any operation of ``crdt`` at any replica."""
     does: list[SearchStrategy[Event]] = [
         st.builds(
@@ -224,7 +221,7 @@ def operations(crdt: Crdt[S], replicas: int) -> SearchStrategy[Event]:
     return st.one_of(does)
 
 
-def optional_events(crdt: Crdt[S], replicas: int) -> list[SearchStrategy[Event]]:
+def optional_events[S](crdt: Crdt[S], replicas: int) -> list[SearchStrategy[Event]]:
     """Return strategies for the events that ``crdt`` opts into."""
     who = st.integers(0, replicas - 1)
     strategies: list[SearchStrategy[Event]] = []
@@ -237,7 +234,7 @@ def optional_events(crdt: Crdt[S], replicas: int) -> list[SearchStrategy[Event]]
     return strategies
 
 
-def events(crdt: Crdt[S], replicas: int) -> SearchStrategy[Event | None]:
+def events[S](crdt: Crdt[S], replicas: int) -> SearchStrategy[Event | None]:
     """Generate events: about half are operations, a third exchanges and a tenth faults.
 
     The strategy also generates None, to which Hypothesis shrinks irrelevant events.
@@ -254,7 +251,7 @@ def events(crdt: Crdt[S], replicas: int) -> SearchStrategy[Event | None]:
     return drawn.map(lambda event: event and routed(crdt, event)) if crdt.server else drawn
 
 
-def alike(crdt: Crdt[S], schedule: Schedule) -> SearchStrategy[Schedule]:
+def alike[S](crdt: Crdt[S], schedule: Schedule) -> SearchStrategy[Schedule]:
     """Generate variants of ``schedule`` that differ only in operation arguments."""
 
     def vary(event: Event) -> SearchStrategy[Event]:
@@ -267,7 +264,7 @@ def alike(crdt: Crdt[S], schedule: Schedule) -> SearchStrategy[Schedule]:
     return events.map(lambda drawn: replace(schedule, events=drawn))
 
 
-def schedules(crdt: Crdt[S], replicas: int = 3, longest: int = 12) -> SearchStrategy[Schedule]:
+def schedules[S](crdt: Crdt[S], replicas: int = 3, longest: int = 12) -> SearchStrategy[Schedule]:
     """Generate schedules for ``crdt`` on 2 to ``replicas`` (at most 8) replicas.
 
     Most are close to the maximum length, because some bugs need a sequence of five events, which a

@@ -19,7 +19,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain, count, islice
 from random import Random
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from hypothesis import strategies as st
 from hypothesis.errors import Frozen, InvalidState
@@ -41,9 +41,6 @@ from crdt.testing.schedule import Do, Schedule, paused_ticks
 from crdt.testing.subject import Crdt
 from crdt.testing.transfers import Transfers
 from crdt.testing.trials import check_running
-
-S = TypeVar("S")
-T = TypeVar("T")
 
 _THOROUGH = 30
 """The number of initial schedules on which every law has a turn."""
@@ -73,7 +70,7 @@ _RETRIES = 10
 """The replays of a suspect schedule, because a type's random IDs may hide its failure."""
 
 
-class Breach(NamedTuple, Generic[S]):
+class Breach[S](NamedTuple):
     """A violation; ``fast`` is the fastest description of the type that reproduces it."""
 
     law: Law[S]
@@ -82,14 +79,14 @@ class Breach(NamedTuple, Generic[S]):
     fast: Crdt[S]
 
 
-def evaluate(crdt: Crdt[S], law: Law[S], schedule: Schedule) -> Contrast | None:
+def evaluate[S](crdt: Crdt[S], law: Law[S], schedule: Schedule) -> Contrast | None:
     """Check one law against one schedule."""
     if isinstance(law, RunLaw):
         return law.holds(crdt, schedule)
     return law.holds(crdt, three_of(played(crdt, schedule).states), schedule)
 
 
-def checked(crdt: Crdt[S], law: Law[S], schedule: Schedule) -> Contrast | None:
+def checked[S](crdt: Crdt[S], law: Law[S], schedule: Schedule) -> Contrast | None:
     """Like :func:`evaluate`, but treat an exception as a violation, and release the states.
 
     Raises :class:`~crdt.testing.failures.Stopped` if the type no longer runs after an exception.
@@ -100,7 +97,7 @@ def checked(crdt: Crdt[S], law: Law[S], schedule: Schedule) -> Contrast | None:
     return mismatch
 
 
-def replayed(
+def replayed[S](
     crdt: Crdt[S], law: Law[S], schedule: Schedule, expired: Contrast | None = None
 ) -> Contrast | None:
     """Like :func:`checked`, but for a schedule whose Hypothesis example may have ended.
@@ -111,7 +108,7 @@ def replayed(
     return expired if mismatch and isinstance(mismatch.error, Frozen | InvalidState) else mismatch
 
 
-def recurring(
+def recurring[S](
     crdt: Crdt[S], law: Law[S], schedule: Schedule, expired: Contrast | None = None
 ) -> Contrast | None:
     """Like :func:`replayed`, but try several times if the schedule passes."""
@@ -124,7 +121,7 @@ def _prefix(schedule: Schedule, steps: int) -> Schedule:
     return Schedule(schedule.replicas, schedule.events[:steps], schedule.stepwise)
 
 
-class _Pass(Generic[S]):
+class _Pass[S]:
     """One run of a schedule, which finds the first apparent violation of each law."""
 
     def __init__(
@@ -208,7 +205,7 @@ def _cuts(schedule: Schedule, random: Random, most: int) -> set[int]:
     return cuts
 
 
-def _turns(crdt: Crdt[S], laws: list[Law[S]], random: Random) -> list[Law[S]]:
+def _turns[S](crdt: Crdt[S], laws: list[Law[S]], random: Random) -> list[Law[S]]:
     always = _UNWATCHED if crdt.server else _CHEAP
     turns = [law for law in laws if law.name in always]
     others = [law for law in laws if law.name not in always]
@@ -227,7 +224,7 @@ class _Round(NamedTuple):
     """The schedules of the laws that have their own."""
 
 
-class _Search(Generic[S]):
+class _Search[S]:
     """The laws that have not been violated yet, and the description that checks them."""
 
     def __init__(
@@ -370,19 +367,23 @@ class _Search(Generic[S]):
             yield Breach(law, prefix, confirmed or mismatch, used)
 
 
-Suspects = Callable[[T, st.DataObject | None], list[Breach[S]]]
+type Suspects[T, S] = Callable[[T, st.DataObject | None], list[Breach[S]]]
 
 
-def _pooled(run: Suspects[T, S], cases: Iterator[T], examples: int) -> Iterator[list[Breach[S]]]:
+def _pooled[T, S](
+    run: Suspects[T, S], cases: Iterator[T], examples: int
+) -> Iterator[list[Breach[S]]]:
     return (run(case, None) for case in islice(cases, examples))
 
 
-def _redrawing(run: Suspects[T, S], cases: Iterator[T], examples: int) -> Iterator[list[Breach[S]]]:
+def _redrawing[T, S](
+    run: Suspects[T, S], cases: Iterator[T], examples: int
+) -> Iterator[list[Breach[S]]]:
     for start in range(0, examples, _BATCH):
         yield _in_examples(run, cases, min(_BATCH, examples - start), start)
 
 
-def _in_examples(
+def _in_examples[T, S](
     run: Suspects[T, S], cases: Iterator[T], examples: int, start: int
 ) -> list[Breach[S]]:
     """Run each case in a Hypothesis example that draws its arguments, until one fails."""
@@ -402,19 +403,21 @@ def _in_examples(
     return suspects
 
 
-def _searched(
+def _searched[T, S](
     pools: Pools, run: Suspects[T, S], cases: Iterator[T], examples: int
 ) -> Iterator[list[Breach[S]]]:
     return (_pooled if is_pooled(pools) else _redrawing)(run, cases, examples)
 
 
-def _in_batches(state: _Search[S], law: Law[S], pools: Pools) -> Iterator[Breach[S]]:
+def _in_batches[S](state: _Search[S], law: Law[S], pools: Pools) -> Iterator[Breach[S]]:
     run = partial(state.batch_suspects, law)
     for suspects in _searched(pools, run, iter(state.postponed), len(state.postponed)):
         yield from state.confirmed(suspects)
 
 
-def _after_pauses(state: _Search[S], pauses: PauseSchedules[S], most: int) -> Iterator[Breach[S]]:
+def _after_pauses[S](
+    state: _Search[S], pauses: PauseSchedules[S], most: int
+) -> Iterator[Breach[S]]:
     """Yield the violations in ``most`` schedules with pauses.
 
     An exception often means that the time overflowed, which would hide what shorter pauses break.
@@ -433,7 +436,7 @@ def _after_pauses(state: _Search[S], pauses: PauseSchedules[S], most: int) -> It
     yield from state.confirmed([breach for breach in errors if breach.law in state.pending])
 
 
-def _first(crdt: Crdt[S], law: Law[S], suspected: Iterator[Breach[S]]) -> Iterator[Breach[S]]:
+def _first[S](crdt: Crdt[S], law: Law[S], suspected: Iterator[Breach[S]]) -> Iterator[Breach[S]]:
     """Yield one violation, which is enough for a warning; ``law`` is blamed if the type stops."""
     try:
         yield from islice(suspected, 1)
@@ -441,7 +444,7 @@ def _first(crdt: Crdt[S], law: Law[S], suspected: Iterator[Breach[S]]) -> Iterat
         yield Breach(law, stopped.schedule, raised(stopped.error), crdt)
 
 
-def breaches(  # noqa: PLR0913 - one argument per source of schedules
+def breaches[S](  # noqa: PLR0913 - one argument per source of schedules
     crdt: Crdt[S],
     laws: Sequence[Law[S]],
     cases: Iterator[Case],

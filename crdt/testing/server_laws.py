@@ -12,7 +12,6 @@ one client.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TypeVar
 
 from crdt.testing.final_sync import contents
 from crdt.testing.laws import Contrast, guard
@@ -21,10 +20,8 @@ from crdt.testing.run_laws import converged, specification
 from crdt.testing.schedule import SERVER, Restart, Schedule
 from crdt.testing.subject import Crdt
 
-S = TypeVar("S")
 
-
-def convergence(crdt: Crdt[S], schedule: Schedule, *, deltas: bool = False) -> Contrast | None:
+def convergence[S](crdt: Crdt[S], schedule: Schedule, *, deltas: bool = False) -> Contrast | None:
     """Check that the final sync ends, and leaves all replicas with the same view."""
     network = played(crdt, schedule, deltas=deltas)
     network.settle(briefly=schedule.stepwise)
@@ -34,12 +31,12 @@ def convergence(crdt: Crdt[S], schedule: Schedule, *, deltas: bool = False) -> C
     return converged(crdt, network)
 
 
-def delta_convergence(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def delta_convergence[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Like :func:`convergence`, but each message is one delta."""
     return convergence(crdt, schedule, deltas=True)
 
 
-class _Refusing(Network[S]):
+class _Refusing[S](Network[S]):
     """A network in which a message that leaves a state as it was counts as lost.
 
     A server may have refused it, and its operations then exist only at their client.
@@ -55,7 +52,7 @@ class _Refusing(Network[S]):
         return delivered
 
 
-def meaning(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def meaning[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check the server's final view against the operations that no restart has lost."""
     network = _Refusing(crdt, schedule.names)
     if not _is_accounted_for(network, schedule):
@@ -68,7 +65,7 @@ def meaning(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     return mismatch and replace(mismatch, deltas=True)
 
 
-def _is_accounted_for(network: Network[S], schedule: Schedule) -> bool:
+def _is_accounted_for[S](network: Network[S], schedule: Schedule) -> bool:
     """Run ``schedule``; return whether the kit knows which operations survived the restarts.
 
     It does not if a client forgot an operation that it had pushed, and the server's view never
@@ -87,13 +84,13 @@ def _is_accounted_for(network: Network[S], schedule: Schedule) -> bool:
     return forgotten & network.seen[SERVER] <= confirmed
 
 
-def _has_isolated_writers(network: Network[S]) -> bool:
+def _has_isolated_writers[S](network: Network[S]) -> bool:
     """Return whether each writer had seen only its own operations, however much a delta carried."""
     done = network.done
     return all(done[seen].at.replica == did.at.replica for did in done for seen in did.seen)
 
 
-def _specified_with_deltas(crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
+def _specified_with_deltas[S](crdt: Crdt[S], schedule: Schedule) -> Contrast | None:
     """Check a run of single deltas, unless partial ones could change the expected view."""
     if any(isinstance(event, Restart) for event in schedule.events):
         return None
@@ -101,7 +98,7 @@ def _specified_with_deltas(crdt: Crdt[S], schedule: Schedule) -> Contrast | None
     return _finally_specified(network, schedule) if _has_isolated_writers(network) else None
 
 
-def _finally_specified(network: Network[S], schedule: Schedule) -> Contrast | None:
+def _finally_specified[S](network: Network[S], schedule: Schedule) -> Contrast | None:
     surviving = frozenset[int]().union(*network.seen)
     watch = specification(network)
 

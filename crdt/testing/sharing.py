@@ -12,14 +12,11 @@ from dataclasses import replace
 from enum import Enum
 from functools import lru_cache
 from types import BuiltinFunctionType, FunctionType, ModuleType
-from typing import Generic, TypeVar
 
 from crdt.testing.laws import Contrast, States, after_operations, continued, contrast, later
 from crdt.testing.render import call
 from crdt.testing.schedule import Schedule
 from crdt.testing.subject import Crdt, InPlace
-
-S = TypeVar("S")
 
 _LEAVES = (str, int, float, bytes, type(None), type, Enum)
 _CODE = (FunctionType, BuiltinFunctionType, ModuleType)
@@ -54,12 +51,12 @@ def _reachable(state: object) -> dict[int, object]:
     return reached
 
 
-def _shares_memory(result: object, arguments: list[S]) -> bool:
+def _shares_memory[S](result: object, arguments: list[S]) -> bool:
     mine = _reachable(result)
     return any(_is_mutable(mine[key]) for key in mine.keys() & _reachable(arguments).keys())
 
 
-class _Merge(Generic[S]):
+class _Merge[S]:
     """One merge of copies of two named states, with the copies that it received."""
 
     def __init__(self, crdt: Crdt[S], states: dict[str, S], mine: str, theirs: str) -> None:
@@ -122,7 +119,7 @@ class _Merge(Generic[S]):
         return None
 
 
-def pure(crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
+def pure[S](crdt: Crdt[S], states: States[S], schedule: Schedule) -> Contrast | None:
     """Check that merge neither modifies its arguments nor shares mutable data with them.
 
     An in-place merge may modify its first argument. A stepwise check merges in both directions,

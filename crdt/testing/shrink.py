@@ -15,7 +15,6 @@ from functools import partial
 from itertools import chain, islice, takewhile
 from operator import is_not
 from random import Random
-from typing import TypeVar
 
 from hypothesis.errors import Unsatisfiable
 
@@ -40,7 +39,6 @@ from crdt.testing.shorten import is_long, renumbered, shorten, with_short_pauses
 from crdt.testing.subject import Crdt
 from crdt.testing.trials import trial
 
-S = TypeVar("S")
 Breaks = Callable[[Schedule], bool]
 Judge = Callable[[Schedule], Contrast | None]
 
@@ -179,7 +177,7 @@ def _single_writers(schedule: Schedule, pools: Pools) -> Iterator[Schedule]:
         yield replace(schedule, events=tuple(Do(0, name, values) for name, values in calls))
 
 
-def _searched_again(crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Pools) -> Schedule:
+def _searched_again[S](crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Pools) -> Schedule:
     """Try new schedules that are one event shorter; the shortest may not resemble ``schedule``."""
     length = len(schedule.events)
     if length not in _SEARCHED or not is_pooled(pools) or paused_ticks(schedule):
@@ -191,7 +189,7 @@ def _searched_again(crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Po
     return _searched_again(crdt, shorten(breaking, breaks), breaks, pools) if breaking else schedule
 
 
-def _occurrences(crdt: Crdt[S], schedule: Schedule, at: int, value: object) -> int:
+def _occurrences[S](crdt: Crdt[S], schedule: Schedule, at: int, value: object) -> int:
     """Count ``value`` in the writer's view after the operation at index ``at``."""
     events = schedule.events[: at + 1]
     with trial(crdt, events, schedule.replicas):  # the failure may be an exception of the type
@@ -202,7 +200,7 @@ def _occurrences(crdt: Crdt[S], schedule: Schedule, at: int, value: object) -> i
     return 0
 
 
-def _visible_arguments(crdt: Crdt[S], schedule: Schedule, pools: Pools) -> set[tuple[str, int]]:
+def _visible_arguments[S](crdt: Crdt[S], schedule: Schedule, pools: Pools) -> set[tuple[str, int]]:
     """Return the operation and position of the arguments that reach a view, as no index does."""
     return {
         (do.operation, position)
@@ -213,7 +211,7 @@ def _visible_arguments(crdt: Crdt[S], schedule: Schedule, pools: Pools) -> set[t
     }
 
 
-def _distinguished(crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Pools) -> Schedule:
+def _distinguished[S](crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Pools) -> Schedule:
     """Vary the repeated values that appear in views, unless the failure needs them to be equal."""
     visible = _visible_arguments(crdt, schedule, pools)
     uses = Counter[str]()
@@ -232,7 +230,7 @@ def _distinguished(crdt: Crdt[S], schedule: Schedule, breaks: Breaks, pools: Poo
     return schedule
 
 
-def _with_plain_arguments(
+def _with_plain_arguments[S](
     crdt: Crdt[S], schedule: Schedule, judge: Judge, pools: Pools
 ) -> Schedule:
     while (simpler := next(filter(judge, _substituted(schedule, pools)), None)) is not None:
@@ -246,7 +244,7 @@ def _with_plain_arguments(
     return schedule
 
 
-def simplified(
+def simplified[S](
     crdt: Crdt[S], schedule: Schedule, judge: Judge, pools: Pools, *, drains: bool = False
 ) -> Schedule:
     """Shrink a schedule that ``judge`` rejects: first its events, then arguments and pauses.

@@ -6,17 +6,14 @@ A replay would otherwise blame the type for the exception, or skip the event and
 from __future__ import annotations
 
 import inspect
-from typing import TypeVar
 
 from crdt.testing.lifetimes import unwrapped
 from crdt.testing.schedule import Do, Event, Restart, Schedule, Split, is_possible
 from crdt.testing.shorten import participants
 from crdt.testing.subject import Crdt, unknown_operation
 
-S = TypeVar("S")
 
-
-def check_schedule(crdt: Crdt[S], schedule: Schedule) -> None:
+def check_schedule[S](crdt: Crdt[S], schedule: Schedule) -> None:
     """Raise ValueError for the first event of ``schedule`` that ``crdt`` cannot run."""
     for event in schedule.events:
         if isinstance(event, Do) and event.operation not in crdt.operations:
@@ -25,7 +22,7 @@ def check_schedule(crdt: Crdt[S], schedule: Schedule) -> None:
             raise ValueError(f"{crdt.name}: the schedule's {event} {problem}")
 
 
-def _problem(crdt: Crdt[S], event: Event, replicas: int) -> str | None:
+def _problem[S](crdt: Crdt[S], event: Event, replicas: int) -> str | None:
     if not isinstance(event, Split) and any(replica >= replicas for replica in participants(event)):
         return f"names a missing replica; use 0 to {replicas - 1}, or raise `replicas`"
     if not is_possible(crdt, event):
@@ -38,14 +35,14 @@ def _problem(crdt: Crdt[S], event: Event, replicas: int) -> str | None:
     return None
 
 
-def _fits(crdt: Crdt[S], event: Do) -> bool:
+def _fits[S](crdt: Crdt[S], event: Do) -> bool:
     """Return whether the operation accepts the arguments, which defaults may make optional."""
     operation = crdt.operations[event.operation]
     if len(event.arguments) == len(operation.arguments):
         return True
     try:
         signature = inspect.signature(unwrapped(operation.run), follow_wrapped=False)
-    except (TypeError, ValueError):  # many built-in functions have no signature
+    except TypeError, ValueError:  # many built-in functions have no signature
         return True
     try:
         signature.bind("state", "at", *event.arguments)

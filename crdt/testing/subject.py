@@ -13,15 +13,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 from hypothesis.errors import UnsatisfiedAssumption
 from hypothesis.strategies import SearchStrategy
 
 from crdt.testing.copies import clone, containers_copied, fingerprint, sealed
-from crdt.testing.generics import accepts_type_arguments
-
-S = TypeVar("S")
 
 Delivery = Literal["causal", "fifo", "any"]
 """The order in which the messages of an operation-based type arrive.
@@ -46,7 +43,7 @@ class InPlace:
         """Wrap ``change``, ignoring its return value."""
         self.change = change
 
-    def __call__(self, state: S, *rest: object) -> S:
+    def __call__[S](self, state: S, *rest: object) -> S:
         """Mutate and return ``state``; raise TypeError if the function returns an awaitable."""
         self.result(state, *rest)
         return state
@@ -82,9 +79,8 @@ class At:
     restarts: int = field(default=0, repr=False)
 
 
-@accepts_type_arguments
 @dataclass(frozen=True, slots=True)
-class Operation(Generic[S]):
+class Operation[S]:
     """An update to the type: ``run(state, at, *arguments)`` returns the next state.
 
     If the type has an ``effect``, ``run`` returns a message instead. To skip the operation, call
@@ -95,7 +91,7 @@ class Operation(Generic[S]):
     arguments: tuple[SearchStrategy[object], ...] = ()
 
 
-def operation(run: Callable[..., S], *arguments: SearchStrategy[object]) -> Operation[S]:
+def operation[S](run: Callable[..., S], *arguments: SearchStrategy[object]) -> Operation[S]:
     """Define an operation, with one strategy for each argument after ``(state, at)``."""
     return Operation(run, arguments)
 
@@ -152,13 +148,12 @@ def _check_server(name: str, server: object, effect: object) -> None:
         )
 
 
-def _no_merge(_mine: S, _theirs: S) -> S:
+def _no_merge[S](_mine: S, _theirs: S) -> S:
     raise TypeError("the type has no `merge`")
 
 
-@accepts_type_arguments
 @dataclass(frozen=True, slots=True)
-class Delta(Generic[S]):
+class Delta[S]:
     """Describes how a type replicates by deltas.
 
     The receiver sends a ``summary`` of its state. The sender replies with ``make(state, summary)``,
@@ -175,9 +170,8 @@ class Delta(Generic[S]):
     summary: Callable[[S], object] = _itself
 
 
-@accepts_type_arguments
 @dataclass(frozen=True, slots=True)
-class Transfer(Generic[S]):
+class Transfer[S]:
     """A merge that requests deltas until the summary repeats.
 
     A type's own merge, if it has one, is the ``fallback`` that completes a long transfer.
@@ -204,18 +198,16 @@ class Transfer(Generic[S]):
         return self.fallback(mine, theirs)
 
 
-@accepts_type_arguments
 @dataclass(frozen=True, slots=True)
-class Form(Generic[S]):
+class Form[S]:
     """Describes how a state is serialized and deserialized."""
 
     dump: Callable[[S], object]
     load: Callable[[Any], S]
 
 
-@accepts_type_arguments
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Crdt(Generic[S]):
+class Crdt[S]:
     """A type under test, which replicates by ``merge``, ``delta``, ``effect`` or several of them.
 
     ``new(name)`` creates the initial state of a replica. ``view`` returns the value that readers
@@ -354,7 +346,7 @@ class _UnknownOperationError(KeyError, ValueError):
         return str(self.args[0])  # KeyError would quote the message.
 
 
-def unknown_operation(crdt: Crdt[S], name: str) -> ValueError:
+def unknown_operation[S](crdt: Crdt[S], name: str) -> ValueError:
     """Return the error for a schedule that names an operation that ``crdt`` lacks."""
     known = ", ".join(map(repr, sorted(crdt.operations)))
     return _UnknownOperationError(
@@ -363,7 +355,7 @@ def unknown_operation(crdt: Crdt[S], name: str) -> ValueError:
     )
 
 
-def emitted(
+def emitted[S](
     crdt: Crdt[S], name: str, state: S, at: At, arguments: Sequence[object]
 ) -> tuple[S, object]:
     """Perform an operation; return the state, and :data:`SKIPPED` or a message for ``clone``."""

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from copy import copy
 from random import Random
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from crdt.testing.arguments import Pools
 from crdt.testing.copies import fingerprint
@@ -40,8 +40,6 @@ from crdt.testing.schedule import (
 from crdt.testing.shorten import without
 from crdt.testing.subject import Crdt
 from crdt.testing.trials import check_running
-
-S = TypeVar("S")
 
 _EARNED = {False: 16.0, True: 5.0}
 """The work that each ordinary schedule earns for short and for long histories."""
@@ -72,7 +70,7 @@ class _SuspectError(Exception):
     """Ends the search of one history."""
 
 
-class _Run(Generic[S]):
+class _Run[S]:
     """A network that exchanges deltas, with the events that led to it."""
 
     def __init__(self, search: _Interruptions[S], network: Network[S]) -> None:
@@ -159,7 +157,7 @@ def _is_round(number: int) -> bool:
     return number.bit_count() == 1 or number % 50 == 0
 
 
-class _Interruptions(Generic[S]):
+class _Interruptions[S]:
     """The search of one history."""
 
     def __init__(self, crdt: Crdt[S], history: History, replicas: int) -> None:
@@ -340,7 +338,7 @@ class _Interruptions(Generic[S]):
         return len(self.tried) > known
 
 
-class Transfers(Generic[S]):
+class Transfers[S]:
     """Deals out histories in proportion to the ordinary schedules, and searches them."""
 
     def __init__(self, crdt: Crdt[S], pools: Pools, replicas: int, longest: int, seed: int) -> None:

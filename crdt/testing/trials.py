@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import TypeVar
 
 from crdt.testing.failures import Caught, Stopped
 from crdt.testing.lifetimes import scope
 from crdt.testing.schedule import Event, Schedule
 from crdt.testing.subject import Crdt
 
-S = TypeVar("S")
 
-
-def check_running(crdt: Crdt[S], schedule: Schedule, error: BaseException | None) -> None:
+def check_running[S](crdt: Crdt[S], schedule: Schedule, error: BaseException | None) -> None:
     """Raise :class:`Stopped` if ``schedule`` ended with an ``error`` that outlasts its replicas."""
     if error is not None:
         with scope(crdt), Caught() as again:
@@ -24,7 +21,7 @@ def check_running(crdt: Crdt[S], schedule: Schedule, error: BaseException | None
 
 
 @contextmanager
-def trial(crdt: Crdt[S], events: Sequence[Event], replicas: int = 2) -> Iterator[None]:
+def trial[S](crdt: Crdt[S], events: Sequence[Event], replicas: int = 2) -> Iterator[None]:
     """Suppress a failure of trial calls, because the search reports it with a shorter history.
 
     If the type stops working, the history is what ``events`` holds by then.

@@ -15,7 +15,7 @@ from itertools import count, product
 from operator import itemgetter
 from random import Random
 from traceback import walk_tb
-from typing import Any, Generic, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from hypothesis.errors import UnsatisfiedAssumption
 from hypothesis.strategies import SearchStrategy, lists
@@ -35,9 +35,6 @@ from crdt.testing.schedule import Do, Event, Receive, Sync, typical_replica
 from crdt.testing.schedule import operations as any_operation
 from crdt.testing.subject import At, Crdt, InPlace, Operation, emitted
 from crdt.testing.trials import trial
-
-S = TypeVar("S")
-T = TypeVar("T")
 
 _ALL = frozenset(NAMES)
 _SAME_START = frozenset({"neutral", "convergence", "meaning", "operation convergence", MIXED})
@@ -67,11 +64,11 @@ class _MistakeError(Exception):
     """Ends a trial; its argument is the :class:`Mistake`."""
 
 
-def _delta_laws(crdt: Crdt[S]) -> frozenset[str]:
+def _delta_laws[S](crdt: Crdt[S]) -> frozenset[str]:
     return _ALL if crdt.only_deltas else laws_of("delta") | {MIXED, BATCH}
 
 
-def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]:
+def _functions[S](crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]:
     """Yield each function of the description, with the arguments that the kit passes."""
     delta = crdt.delta
     form = crdt.form
@@ -102,7 +99,7 @@ def _functions(crdt: Crdt[S], *, operations: bool = True) -> Iterator[_Function]
     yield from (candidate for candidate in optional if candidate.function)
 
 
-def culprit(crdt: Crdt[S], error: BaseException) -> str:
+def culprit[S](crdt: Crdt[S], error: BaseException) -> str:
     """Name the function of the description in which ``error`` was raised."""
     labels: dict[object, str] = {}
     for label, function, _, _ in _functions(crdt):
@@ -115,7 +112,7 @@ def culprit(crdt: Crdt[S], error: BaseException) -> str:
     return "the type"
 
 
-def check_operations(crdt: Crdt[S]) -> None:
+def check_operations[S](crdt: Crdt[S]) -> None:
     """Raise TypeError unless each operation consists of a function and strategies.
 
     Raises ValueError if there are none.
@@ -139,7 +136,7 @@ def check_operations(crdt: Crdt[S]) -> None:
                 raise TypeError(f"{where} got {short(given, 32)} instead of a strategy; pass {fix}")
 
 
-def _changes_replica(crdt: Crdt[S], calls: Iterable[Do], done: list[Do]) -> bool:
+def _changes_replica[S](crdt: Crdt[S], calls: Iterable[Do], done: list[Do]) -> bool:
     """Return whether ``calls`` change the view of one replica; ``done`` gets those that began."""
     idle = crdt.new("a")
     busy = crdt.new("a")
@@ -151,20 +148,20 @@ def _changes_replica(crdt: Crdt[S], calls: Iterable[Do], done: list[Do]) -> bool
     return False
 
 
-def _changes_system(crdt: Crdt[S], calls: Iterable[Do], done: list[Do]) -> bool:
+def _changes_system[S](crdt: Crdt[S], calls: Iterable[Do], done: list[Do]) -> bool:
     """Like :func:`_changes_replica`, but for a server and a client that sync at the end."""
     network = Network(crdt, ("a", "b"))
     idle = [crdt.new(name) for name in network.names]
     for do, replica in product(calls, (0, 1)):
         done.append(replace(do, replica=replica))
         network.step(done[-1])
-        if not all(map(crdt.agree, idle, network.states)):
+        if not all(map(crdt.agree, idle, network.states, strict=False)):
             return True
     network.settle()
-    return not all(map(crdt.agree, idle, network.states))
+    return not all(map(crdt.agree, idle, network.states, strict=False))
 
 
-def _may_change(crdt: Crdt[S], pools: Pools) -> bool:
+def _may_change[S](crdt: Crdt[S], pools: Pools) -> bool:
     changed = _changes_system if crdt.server else _changes_replica
     random = Random(0)  # noqa: S311 - reproducible
 
@@ -187,7 +184,7 @@ def _may_change(crdt: Crdt[S], pools: Pools) -> bool:
     return True
 
 
-def check_changes(crdt: Crdt[S], pools: Pools) -> None:
+def check_changes[S](crdt: Crdt[S], pools: Pools) -> None:
     """Raise ValueError unless some operation makes a view differ from that of a new replica."""
     if _may_change(crdt, pools):
         return
@@ -211,7 +208,7 @@ def _signature_mistake(wired: _Function) -> str | None:
         return f"{wired.label}: the kit cannot run an async function; pass a synchronous wrapper"
     try:
         signature = inspect.signature(function, follow_wrapped=False)
-    except (TypeError, ValueError):  # many built-in functions have no signature
+    except TypeError, ValueError:  # many built-in functions have no signature
         return None
     try:
         signature.bind(*wired.parameters)
@@ -225,7 +222,7 @@ def _signature_mistake(wired: _Function) -> str | None:
     return None
 
 
-class _Trial(Generic[S]):
+class _Trial[S]:
     """Calls each function on the first states of two replicas."""
 
     def __init__(self, crdt: Crdt[S], pools: Pools) -> None:
@@ -342,7 +339,7 @@ class _Trial(Generic[S]):
             text = "`equal` is false for a copy of a handle; compare the data that it refers to"
             raise _MistakeError(Mistake(text, _ALL if crdt.merges else laws_of("form")))
 
-    def _required(self, label: str, fix: str, function: Callable[[Any], T], given: object) -> T:
+    def _required[T](self, label: str, fix: str, function: Callable[[Any], T], given: object) -> T:
         try:
             return function(given)
         except BaseException as error:
@@ -481,7 +478,7 @@ def _by_identity(value: object) -> bool:
     return type(value).__eq__ is object.__eq__ or " at 0x" in repr(value)
 
 
-def mistakes(crdt: Crdt[S], pools: Pools | None) -> Iterator[Mistake]:
+def mistakes[S](crdt: Crdt[S], pools: Pools | None) -> Iterator[Mistake]:
     """Yield the mistakes in a description; without ``pools``, check only its signatures."""
     for wired in _functions(crdt, operations=pools is not None):
         if (text := _signature_mistake(wired)) is not None:
@@ -502,7 +499,7 @@ def mistakes(crdt: Crdt[S], pools: Pools | None) -> Iterator[Mistake]:
         yield from collected
 
 
-def random_operations(crdt: Crdt[S], pools: Pools) -> list[str]:
+def random_operations[S](crdt: Crdt[S], pools: Pools) -> list[str]:
     """Return the operations that turn two copies of one state into different states."""
     names = []
     for name, values in pools.items():

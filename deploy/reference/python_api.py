@@ -25,7 +25,6 @@ _EVERYDAY = frozenset({"LWWElementSet", "Report", "Stamp", "StampClock"})
 """The classes whose members the guides use. Those of other classes are only named."""
 _EXPLAINED = frozenset({"At", "Crdt", "Delivery", "Delta", "Did", "LWWElementSet", "check_laws"})
 """These names and the meanings get their whole docstring, and the others only its summary."""
-_PLAIN_BASES = ("Generic[", "NamedTuple")
 _WIDTH = 88
 Definition = tuple[ast.stmt, str]
 """A statement and its docstring, as Markdown."""
@@ -134,7 +133,7 @@ def _class(node: ast.ClassDef) -> Iterator[str]:
             members.append(f"`{name}`")
     yield from _constructor(node)
     yield "\n".join(items)
-    bases = [f"`{x}`" for x in map(ast.unparse, node.bases) if not x.startswith(_PLAIN_BASES)]
+    bases = [f"`{x}`" for x in map(ast.unparse, node.bases) if x != "NamedTuple"]
     notes = {"It extends": bases, "It has": members, "It supports": operators}
     yield " ".join(f"{lead} {', '.join(names)}." for lead, names in notes.items() if names)
 

@@ -104,7 +104,7 @@ async def _shut_down(
 async def _final_writes(journal: Journal, writes: Awaitable[object]) -> None:
     try:
         await journal.unless_hung(writes)
-    except (JournalError, TimeoutError):
+    except JournalError, TimeoutError:
         _log.exception("state_not_flushed")
 
 

@@ -62,5 +62,5 @@ async def _ask(views: AgentViews, cluster: str) -> Diagnosis | ReplicatorError:
     except TimeoutError:
         message = f"{cluster} did not respond within {_TIMEOUT_SECONDS:.0f} s"
         return UnreachableError(message, cure="", code="silent")
-    except (LookupError, TypeError, ValueError, AttributeError, ArithmeticError):
+    except LookupError, TypeError, ValueError, AttributeError, ArithmeticError:
         return UnreachableError(f"{cluster} sent no valid status", cure="", code="no_sense")

@@ -105,7 +105,7 @@ def _error_from(address: Address, status: int, body: bytes) -> ReplicatorError:
         code = ForeignCode(str(payload["code"]))
         message = str(payload["message"])
         cure = str(payload["cure"])
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return _not_an_agent(address, f"HTTP {status}")
     text = f"the agent on {address} responded: {message}"
     if status in _REFUSED:
@@ -217,7 +217,7 @@ class AgentClient:
         with self._request("/v1/release", json.dumps(wanted).encode()) as response:
             return self._object(response.read())
 
-    def watch(self, chosen: Selection) -> Generator[Json, None, None]:
+    def watch(self, chosen: Selection) -> Generator[Json]:
         """Yield changes as they are committed, subscribing on the first iteration.
 
         The stream never ends silently. It raises :class:`~replicator.errors.UnreachableError` if

@@ -10,11 +10,9 @@ import asyncio
 import re
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from replicator.errors import LaggedError
-
-T = TypeVar("T")
 
 DEFAULT_LIMIT = 8192
 _MAX_BYTES = 32 << 20
@@ -23,7 +21,7 @@ _NUMBER = re.compile("0|[1-9][0-9]{0,18}")
 _CURE = "list the endpoints again, then restart the watch"
 
 
-class EventBuffer(Generic[T]):
+class EventBuffer[T]:
     """The most recent events, numbered from 1 since agent startup.
 
     An event ID (``place``) has the form ``RUN-NUMBER``.

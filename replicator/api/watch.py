@@ -77,7 +77,7 @@ class EventStream:
                 event = error.as_problem().to_json()
                 self._last_id = self._events.place  # taken before the client lists again
                 await self._write(response, f"event: dropped\n{_data(event)}{self._end()}")
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             if request.transport is not None:
                 request.transport.abort()
 

@@ -33,7 +33,7 @@ def mode_of(folder: Path) -> Advertise | None:
     try:
         values = yaml.safe_load((folder / "values.yaml").read_bytes())
         return Advertise((values["config"].get("source") or {}).get("advertise", "pods"))
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, yaml.YAMLError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError, yaml.YAMLError:
         return None
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from threading import Semaphore, Thread
-from typing import TypeVar
 
 from replicator.api.client import AgentClient, nonsense
 from replicator.console.output import (
@@ -13,14 +12,13 @@ from replicator.console.output import (
 )
 from replicator.errors import ReplicatorError
 
-T = TypeVar("T")
 _CONCURRENCY = 16
 """With 1,024 file descriptors, an agent lets 33 connections from one address wait to send their
 requests. All users of ``kubectl port-forward`` share that address.
 """
 
 
-def ask_each(clusters: Iterable[str], ask: Callable[[str], T]) -> dict[str, T | ReplicatorError]:
+def ask_each[T](clusters: Iterable[str], ask: Callable[[str], T]) -> dict[str, T | ReplicatorError]:
     """Call ``ask`` concurrently, and return each cluster's result or error in the given order.
 
     Unlike the threads of an executor, daemon threads do not delay the exit after Ctrl-C.
@@ -44,7 +42,7 @@ def ask_each(clusters: Iterable[str], ask: Callable[[str], T]) -> dict[str, T | 
     return {name: result.result() for name, result in results.items()}
 
 
-def query_all(agent: str, ask: Callable[[AgentClient], T]) -> dict[str, T | ReplicatorError]:
+def query_all[T](agent: str, ask: Callable[[AgentClient], T]) -> dict[str, T | ReplicatorError]:
     """Return each cluster's response or error, the local cluster first.
 
     ``ask`` also parses the response, so that a malformed one affects only its own cluster.

@@ -6,9 +6,7 @@ this module only for type checking, which keeps their start-up short.
 
 from __future__ import annotations
 
-from typing import NotRequired
-
-from typing_extensions import TypedDict
+from typing import NotRequired, TypedDict
 
 from replicator.api.schema.connections import OpenConnections, Uncounted
 from replicator.api.schema.decisions import TakenDecision

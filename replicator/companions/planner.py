@@ -102,7 +102,8 @@ def health_change(
     failing: bool,
 ) -> SliceChange | None:
     """Return the write for a health companion; None if it is up to date."""
-    spec = _spec(template.pods, template.pods.ports) | {"type": "ClusterIP"}
+    spec = _spec(template.pods, template.pods.ports)
+    spec["type"] = "ClusterIP"
     if failing:
         spec["selector"][FAILING[0]] = FAILING[1]
     return _change(companion, name, template, spec, observed)

@@ -187,7 +187,7 @@ class NodeAgents:
                 if (response.content_length or inf) > _MAX_REPORT_BYTES:
                     return "the report of its node agent is too large"
                 node_report = self._parser.validate_json(await response.read())
-        except (aiohttp.ClientError, OSError):
+        except aiohttp.ClientError, OSError:
             return f"the agent cannot reach its node agent on port {address.port}"
         except ValueError:
             return "the report of its node agent is invalid"

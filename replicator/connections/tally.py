@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from clusters.model import Endpoint, ServiceKey
 from replicator.connections.backends import decide, outlets
@@ -24,8 +24,6 @@ _UNLISTED_PORT = "no service lists their port"
 _LOCAL = "direct connections to local pods are not closed"
 _OTHER_ADDRESS = "they came through an external IP or another Service"
 _RETURNED = "their clients returned after every closing"
-
-T = TypeVar("T")
 
 
 class WhyOpen(Protocol):
@@ -95,7 +93,7 @@ class Tally:
         self.uncounted: set[ServiceKey] = set()
         """The services whose connections are missing because of a bug."""
 
-    def attempt(self, key: ServiceKey, work: Callable[[], T], task: str) -> T | None:
+    def attempt[T](self, key: ServiceKey, work: Callable[[], T], task: str) -> T | None:
         """Do a part of the count for one service."""
         defects = self._router.defects
         with defects.guard(task, key, partial(defects.attempt, task, key, work)):

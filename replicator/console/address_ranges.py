@@ -70,7 +70,7 @@ def _list(context: str | None, path: str, unread: list[str]) -> list[Json]:
         return list(json.loads(text)["items"] or ())
     except UnreachableError as error:
         unread.append(error.message)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         unread.append(f"the response to {path} is not a list")
     return []
 

@@ -24,7 +24,7 @@ def crashing_agents(context: str | None, namespace: str) -> Problem | None:
     """Report the pods in a crash loop. Return None if there are none, or they cannot be read."""
     try:
         pods = _pods(context, namespace, AGENTS) or _pods(context, namespace, ALIASED_AGENTS)
-    except (UnreachableError, ValueError, KeyError):
+    except UnreachableError, ValueError, KeyError:
         return None
     now = datetime.now(UTC)
     names = sorted(pod["metadata"]["name"] for pod in pods if _is_crashing(pod, now))

@@ -26,14 +26,14 @@ def kuberc_options() -> tuple[str, ...]:
         return ()
     try:
         text = (Path(named) if named else Path.home() / ".kube" / "kuberc").read_bytes()
-    except (OSError, RuntimeError):  # The latter means that the user has no home directory.
+    except OSError, RuntimeError:  # The latter means that the user has no home directory.
         return ()
     import yaml  # noqa: PLC0415  Slow to import.
 
     try:
         # An empty document would be written as null, for which kubectl rejects the whole copy.
         documents = list(map(_without_defaults, filter(None, yaml.safe_load_all(text))))
-    except (ValueError, yaml.YAMLError):
+    except ValueError, yaml.YAMLError:
         return ()  # kubectl cannot use the file either, and says so itself.
     return _options_for(yaml.safe_dump_all(documents))
 

@@ -76,7 +76,7 @@ def _unread_kinds(context: str | None) -> tuple[str, ...] | None:
         return other_kinds(
             lambda path: json.loads(kubectl(context, "get", "--raw", path, _TIMEOUT))
         )
-    except (ReplicatorError, ValueError, LookupError, TypeError):
+    except ReplicatorError, ValueError, LookupError, TypeError:
         return None
 
 
@@ -124,7 +124,7 @@ def _is_enforced_by_aws(context: str | None) -> bool:
         is_served = '"policyendpoints"' in kubectl(context, "get", "--raw", _AWS, _TIMEOUT)
         text = kubectl(context, "get", "--raw", f"{_AWS}/policyendpoints?limit=1", _TIMEOUT)
         return any(_items(text))
-    except (UnreachableError, ValueError, LookupError):
+    except UnreachableError, ValueError, LookupError:
         return is_served
 
 
@@ -151,8 +151,8 @@ def _items(text: str) -> Generator[Json, None, Json]:
     """Yield the items of a list, and return the rest. Only one item is in memory at a time."""
     text = _MANAGED_FIELDS.sub("", text)
     if (start := _ITEMS.search(text)) is None:  # The items are null.
-        page: Json = json.loads(text)
-        return page
+        whole: Json = json.loads(text)
+        return whole
     decode = json.JSONDecoder().raw_decode
     position = start.end()
     while text[position] != "]":
@@ -160,7 +160,7 @@ def _items(text: str) -> Generator[Json, None, Json]:
         yield item
         while text[position] in ", \t\r\n":
             position += 1
-    page = json.loads(text[: start.end()] + text[position:])
+    page: Json = json.loads(text[: start.end()] + text[position:])
     return page
 
 

@@ -155,7 +155,7 @@ def _decoded(records: Iterable[str | None]) -> NameClaims:
     """Read the first record, and skip whatever is malformed."""
     try:
         holders = json.loads(next(filter(None, records), "{}"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         holders = {}
     lists = {
         key: labels

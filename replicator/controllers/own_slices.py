@@ -109,7 +109,9 @@ class OwnSlices:
         """Index the objects that a service has now, and return its slices."""
         last = self._slices.get(key, [])
         manifests = [manifest for manifest in owned if manifest["kind"] == "EndpointSlice"]
-        if len(last) == len(manifests) and all(map(is_, map(_MANIFEST, last), manifests)):
+        if len(last) == len(manifests) and all(
+            map(is_, map(_MANIFEST, last), manifests, strict=False)
+        ):
             return last
         before = {own_slice.name: own_slice for own_slice in self._slices.pop(key, ())}
         slices = []

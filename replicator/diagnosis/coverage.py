@@ -7,8 +7,7 @@ A cluster counts as silent after 5 s, or after 25 s if it is heard only through 
 from __future__ import annotations
 
 from collections.abc import Mapping
-
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from replicator.errors import ReplicatorError
 

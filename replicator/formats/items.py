@@ -7,9 +7,7 @@ is strict about the tag and identity, and uses defaults for absent conditions.
 
 from __future__ import annotations
 
-from typing import Literal, NamedTuple, NotRequired, cast
-
-from typing_extensions import TypedDict
+from typing import Literal, NamedTuple, NotRequired, TypedDict, cast
 
 from clusters.endpoint_attributes import ATTRIBUTES
 from clusters.model import NO_TARGET_REF, Endpoint, Port, PortSet, ServiceKey

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NotRequired
-
-from typing_extensions import TypedDict
+from typing import NotRequired, TypedDict
 
 MAX_TRACED = 100
 """The services per list. This bounds the time for which a response blocks the event loop."""

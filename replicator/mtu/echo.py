@@ -109,7 +109,7 @@ async def negotiate(
                 await connect(sock, address, port, seconds, full_handshake=full_handshake)
             info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
         options, segment, rtt = _TCP_INFO.unpack(info)
-    except (OSError, AttributeError, struct.error):  # Only Linux has TCP_INFO.
+    except OSError, AttributeError, struct.error:  # Only Linux has TCP_INFO.
         return None
     headers = _TCP_HEADER_BYTES + (_TIMESTAMP_BYTES if options & _HAS_TIMESTAMPS else 0)
     return Negotiated(family.header_bytes + headers + segment, rtt * 1e-6 or seconds)

@@ -4,22 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import islice, zip_longest
-from typing import TypeVar
 
 from clusters.model import Endpoint
 
-_T = TypeVar("_T")
 
-
-def first_of_each(groups: Iterable[Iterable[_T]], most: int) -> list[_T]:
+def first_of_each[T](groups: Iterable[Iterable[T]], most: int) -> list[T]:
     """Return the first item of every group, then the second, and so on, up to ``most``."""
     items = (item for row in zip_longest(*groups) for item in row if item is not None)
     return list(islice(items, most))
 
 
-def distinct_paths(targets: Iterable[tuple[Endpoint, _T]], most: int) -> list[tuple[Endpoint, _T]]:
+def distinct_paths[T](targets: Iterable[tuple[Endpoint, T]], most: int) -> list[tuple[Endpoint, T]]:
     """Return one target per node and family. Families take turns, and within them zones."""
-    tree: dict[str, dict[str | None, dict[str, tuple[Endpoint, _T]]]] = {}
+    tree: dict[str, dict[str | None, dict[str, tuple[Endpoint, T]]]] = {}
     for target in targets:
         endpoint = target[0]
         nodes = tree.setdefault(endpoint.family, {}).setdefault(endpoint.zone, {})

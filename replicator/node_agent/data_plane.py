@@ -60,7 +60,7 @@ def api_service(environ: Mapping[str, str]) -> Socket | None:
     try:
         address = ip_address(environ["KUBERNETES_SERVICE_HOST"])
         port = int(environ["KUBERNETES_SERVICE_PORT"])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
     return None if address.is_loopback else (str(address), port)
 

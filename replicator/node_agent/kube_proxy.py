@@ -86,7 +86,7 @@ class KubeProxy:
             return None
         try:
             return self._from_metrics(metrics or "") or self._from_health(health)
-        except (ValueError, LookupError, TypeError, AttributeError):
+        except ValueError, LookupError, TypeError, AttributeError:
             return None
 
     async def is_healthy(self) -> bool:
@@ -105,7 +105,7 @@ class KubeProxy:
                     return await response.text(errors="replace") if response.ok else None
             except aiohttp.ClientConnectorError:
                 continue
-            except (aiohttp.ClientError, OSError):
+            except aiohttp.ClientError, OSError:
                 break
         return None
 

@@ -13,7 +13,7 @@ import gzip
 import io
 import zlib
 from collections.abc import Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import orjson
 
@@ -31,7 +31,6 @@ VALID_SECONDS = 45.0
 _PLANNED = "planned"
 _OUTAGE = "outage"
 _NARROW_OUTAGE = "narrow_outage"
-_T = TypeVar("_T")
 
 
 class Target(NamedTuple):
@@ -187,7 +186,7 @@ def _addresses(value: object) -> frozenset[str]:
     return frozenset(_typed(address, str) for address in _typed(value, list))
 
 
-def _typed(value: object, kind: type[_T]) -> _T:
+def _typed[T](value: object, kind: type[T]) -> T:
     if type(value) is kind:
         return value
     raise TypeError(f"expected {kind.__name__}, found {type(value).__name__}")

@@ -92,7 +92,7 @@ def decode(packet: bytes) -> Segment | None:
             addresses = packet[8:24], packet[24:40]
         from_port, to_port, seq, ack, _, flags, window = _TCP.unpack_from(packet, start)
         sender, receiver = (socket.inet_ntop(version, address) for address in addresses)
-    except (IndexError, ValueError, struct.error):
+    except IndexError, ValueError, struct.error:
         return None
     if protocol != socket.IPPROTO_TCP:
         return None

@@ -60,7 +60,7 @@ def _is_address(text: str, ip: str) -> bool:
     """
     try:
         socket.inet_pton(socket.AF_INET6 if ip == "ip6" else socket.AF_INET, text)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

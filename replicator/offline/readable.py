@@ -117,7 +117,7 @@ def _same(first: object, other: object) -> bool:
     if isinstance(first, dict) and isinstance(other, dict):
         return first.keys() == other.keys() and all(_same(first[key], other[key]) for key in first)
     if isinstance(first, list) and isinstance(other, list):
-        return len(first) == len(other) and all(map(_same, first, other))
+        return len(first) == len(other) and all(map(_same, first, other, strict=False))
     return first == other
 
 
@@ -145,7 +145,7 @@ def same_items(expected: Sequence[Mapping[str, Any]], stated: Sequence[Json]) ->
     """Compare two lists of items, ignoring their order."""
     if len(expected) != len(stated):
         return False
-    if all(map(_identical, expected, stated)):
+    if all(map(_identical, expected, stated, strict=False)):
         return True
     return all(
         _identical(*pair) or _same(*pair)

@@ -12,10 +12,6 @@ from functools import partial
 from itertools import chain, groupby
 from math import ceil
 from operator import itemgetter
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 Blocks = tuple[tuple[bytes, ...], ...]
 BLOCK = 512
@@ -24,7 +20,7 @@ _HALF = BLOCK // 2
 _FIRST = itemgetter(0)
 
 
-class Layer(MutableMapping[K, V]):
+class Layer[K, V](MutableMapping[K, V]):
     """An overlay of uncommitted changes to a dictionary."""
 
     __slots__ = ("_gone", "_growth", "_put", "_under")

@@ -283,7 +283,7 @@ def parse(document: Mapping[str, Any]) -> Decision:
         signature, *chain = (b64decode(text, validate=True) for text in texts)
         fields = [document["setting"], epoch, order, document["by"], at, document["reason"], until]
         decision = _from_fields(about, [*fields, signature, chain])
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         pass
     if decision is None or len(decision.element("x" * 63)) + len(decision.value) > MOST_BYTES:
         message = "the document is not a valid decision"

@@ -274,7 +274,7 @@ class RemoteOrigin:
             return Taken(ChunkOutcome.MISMATCH)
         except StaleError:
             return Taken(ChunkOutcome.IGNORED)
-        except (GapError, ContinuityError):
+        except GapError, ContinuityError:
             # Another delta would fail in the same way, so request a snapshot.
             self.needs_snapshot = True
             return Taken(ChunkOutcome.AGAIN)

@@ -185,7 +185,7 @@ def _too_deep(value: object) -> bool:
 def _matches(check: Callable[[Any], None], value: object) -> bool:
     try:
         check(value)
-    except (_SchemaError, ValueError):
+    except _SchemaError, ValueError:
         return False
     return True
 

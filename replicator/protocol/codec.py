@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import pairwise
-from typing import Any, TypeVar
+from typing import Any
 
 import msgpack
 
@@ -28,7 +28,6 @@ from replicator.protocol import fields as w
 from replicator.protocol import messages as m
 from replicator.protocol.fields import FRAME_LIMIT, LIST_LIMIT, TEXT_LIMIT
 
-T = TypeVar("T")
 _Hook = Callable[[Any], object]
 
 pack_plain: Callable[[object], bytes] = msgpack.Packer().pack
@@ -234,7 +233,7 @@ def _refuse_map(_: object) -> None:
     raise w.bad("a frame without maps")
 
 
-def _counting(most: int = LISTS_LIMIT) -> Callable[[T], T]:
+def _counting[T](most: int = LISTS_LIMIT) -> Callable[[T], T]:
     count = 0
 
     def passed(value: T) -> T:

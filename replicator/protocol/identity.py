@@ -34,7 +34,7 @@ def refusing(message: str, code: Code) -> Iterator[None]:
     """
     try:
         yield
-    except (ProtocolError, KeyboardInterrupt, SystemExit):
+    except ProtocolError, KeyboardInterrupt, SystemExit:
         raise
     except BaseException as error:
         reason = str(error)[:_REASON_LIMIT]

@@ -124,7 +124,7 @@ def error_from(status: int, headers: Mapping[str, str], body: bytes, peer: str) 
     try:
         error: Any = json.loads(body)["error"]
         code, message, cure = (str(error[name]) for name in ("code", "message", "cure"))
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         code = "refused"
         message = f"HTTP status {status}"
         cure = "check the peer's URL; the server there does not respond like an agent"

@@ -52,7 +52,6 @@ from replicator.transport.overload.connection_limiter import (
     Caller,
     ConnectionLimiter,
     affordable,
-    cut,
     listen,
     sender,
     sends_data,
@@ -98,7 +97,7 @@ async def supervise(on_link: OnLink, link: Link) -> None:
         code = GOING_AWAY
         reason = "shutting down"
         raise
-    except (KeyboardInterrupt, SystemExit):
+    except KeyboardInterrupt, SystemExit:
         raise
     except BaseException:  # noqa: BLE001 - a failure must affect only this link
         code = FAILED
@@ -250,7 +249,7 @@ class TlsListener:
                 )
         except asyncio.CancelledError as error:
             if protocol.transport is not None:  # the handshake completed just before cancellation
-                cut(protocol.transport, caller.connection)
+                protocol.transport.abort()
             clear_tracebacks(error)
             raise
         except Exception as error:  # noqa: BLE001 - any error is a failed handshake

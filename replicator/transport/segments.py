@@ -74,7 +74,7 @@ def _info(connection: socket.socket) -> tuple[int, int]:
     try:
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
         rtt, segment = _TCP_INFO.unpack(info)
-    except (OSError, AttributeError, struct.error):  # Only Linux has TCP_INFO.
+    except OSError, AttributeError, struct.error:  # Only Linux has TCP_INFO.
         return 0, 0
     return rtt, segment
 
@@ -140,7 +140,7 @@ async def connect(url: str, segment: int | None, seconds: float) -> socket.socke
     try:
         parts = urlsplit(url)
         resolved = await socket_addresses(parts.hostname or "", parts.port or 443)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     for address in resolved:
         with suppress(OSError), ExitStack() as stack:

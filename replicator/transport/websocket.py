@@ -26,7 +26,6 @@ from aiohttp import web
 from clusters.runtime.problem import Code
 from replicator.protocol.identity import PeerIdentity, identity_of, read_certificate, refusing
 from replicator.transport.base import HIGH_WATER, NORMAL, ONLY_BINARY, TOO_BIG, LinkClosed
-from replicator.transport.overload.connection_limiter import cut
 from replicator.transport.tls import LiveTls
 
 WRITE_SECONDS = 10.0
@@ -51,7 +50,7 @@ def traffic(connection: socket.socket | None) -> tuple[int, int] | None:
     try:
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFO.size)
         acknowledged, received = _INFO.unpack(info)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None
     return (acknowledged, received) if acknowledged else None
 
@@ -256,10 +255,10 @@ class WebSocketLink:
             async with asyncio.timeout(CLOSE_SECONDS):
                 await self._websocket.close(code=code, message=text)
                 self._transport.close()
-        except (TimeoutError, OSError, aiohttp.ClientError):
-            cut(self._transport, self._socket)
+        except TimeoutError, OSError, aiohttp.ClientError:
+            self._transport.abort()
         except asyncio.CancelledError:
-            cut(self._transport, self._socket)
+            self._transport.abort()
             raise
         finally:
             clear_tracebacks(self._websocket.exception())
@@ -269,7 +268,7 @@ class WebSocketLink:
     def abort(self, reason: str) -> None:
         """Close the link immediately, without a close frame."""
         self._broken(reason)
-        cut(self._transport, self._socket)
+        self._transport.abort()
 
     @contextmanager
     def _deadline(self) -> Iterator[None]:

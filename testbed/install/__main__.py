@@ -47,7 +47,7 @@ def main() -> None:
             asyncio.run(_keep(folder, SETUPS[options.setup], source))
     except BuildError as error:
         parser.exit(2, f"{error}\n")
-    except (KeyboardInterrupt, asyncio.CancelledError):
+    except KeyboardInterrupt, asyncio.CancelledError:
         sys.stderr.write("stopped\n")
 
 

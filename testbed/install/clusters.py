@@ -212,11 +212,11 @@ def in_parallel(action: Callable[[Cluster], object], clusters: Iterable[Cluster]
 
 
 def build_image(source: Path, name: str) -> None:
-    """Build the Dockerfile of ``source`` on the nodes' own image, since none can be pulled."""
-    base = image.ensure(build.cache_folder() / "node-image")
+    """Build the Dockerfile of ``source`` on a locally built base, since none can be pulled."""
+    base = image.ensure(build.cache_folder() / "base-image", image.AGENT_BASE)
     # Use the host's CA certificates, because the package index may be behind a TLS proxy.
     options = ["--isolation=chroot", "--network=host", "--volume=/etc/ssl/certs:/etc/ssl/certs:ro"]
-    made = [f"--build-arg=BASE=docker-archive:{base}:{image.PAUSE}", f"--tag={name}"]
+    made = [f"--build-arg=BASE=docker-archive:{base}", f"--tag={name}"]
     run(["buildah", "bud", "--layers", *options, *made, "."], source)
 
 

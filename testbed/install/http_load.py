@@ -30,7 +30,7 @@ async def request(deadline: float, target: str, port: int) -> str:
             session.get(f"http://{address}/", raise_for_status=True) as response,
         ):
             reply, *_ = (await response.text()).split()
-    except (aiohttp.ClientError, TimeoutError):
+    except aiohttp.ClientError, TimeoutError:
         reply = FAILED
     return f"{began:.4f} {name} {reply} {time.monotonic() - began:.4f}\n"
 

@@ -168,7 +168,7 @@ class Api:
                     if event["type"] == "DELETED":
                         del known[item["metadata"]["uid"]]
                     yield list(known.values())
-            except (OSError, ApiError):
+            except OSError, ApiError:
                 pass
             await asyncio.sleep(RETRY_SECONDS)
 

@@ -3,9 +3,9 @@
 ``python guard.py PARENT_PID COMMAND...`` requests SIGKILL on the parent's death and then execs
 COMMAND. The PID stays the same, so the parent can signal the command directly.
 
-A ``preexec_fn`` is not used, because running Python code after forking a threaded process is unsafe
-(Python 3.12 warns about it). Outside Linux the command runs unguarded. The kernel tracks the parent
-*thread*, so start this script from the main thread.
+A ``preexec_fn`` is not used, because running Python code after forking a threaded process is
+unsafe. Outside Linux the command runs unguarded. The kernel tracks the parent *thread*, so start
+this script from the main thread.
 """
 
 from __future__ import annotations

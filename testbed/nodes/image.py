@@ -22,10 +22,7 @@ from .programs import run
 
 PAUSE = "conformance.local/pause:1"
 NAMES = ("docker.io/alpine/socat:1.7.4.4", "docker.io/nicolaka/netshoot:v0.15", PAUSE)
-PACKAGES = (
-    *("socat", "netcat-openbsd", "bind9-dnsutils", "iproute2", "curl"),
-    "python3-venv",  # to build the agent's image on top of this one
-)
+PACKAGES = ("socat", "netcat-openbsd", "bind9-dnsutils", "iproute2", "curl", "python3")
 UNUSED = ("usr/share/doc", "usr/share/man", "usr/share/locale", "var/cache/apt", "var/lib/apt")
 SUITE = "bookworm"
 PYTHON = "3.11"
@@ -45,6 +42,12 @@ class Contents:
 
 
 DEFAULT = Contents(NAMES, PACKAGES)
+AGENT_BASE = Contents(
+    names=("conformance.local/python:1",),
+    packages=("ca-certificates",),
+    conda=(("python=3.14", "python3"),),
+)
+"""Stands in for the Dockerfile's base image, with the same version of Python."""
 
 
 def ensure(folder: Path, contents: Contents = DEFAULT) -> Path:

@@ -93,7 +93,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
         """Hold virtual time while the executor's threads are joined."""
-        del timeout  # Python 3.12 added it. It would expire immediately.
+        del timeout  # It would expire immediately.
         self.threads += 1
         try:
             await super().shutdown_default_executor()

@@ -17,7 +17,7 @@ from itertools import count
 from math import inf
 from pathlib import Path
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -43,7 +43,6 @@ from testbed.world.loop import LoopClock
 from testbed.world.metered_loop import MeteredLoop
 from testbed.world.pod import Pod
 
-T = TypeVar("T")
 HOME = "c0"
 """The cluster whose agent's work is measured, and by default the only one with clients."""
 _PORT = 8080
@@ -155,7 +154,7 @@ class Clusterset(AgentHarness):
             )
         return super().listener(name, *arguments)
 
-    async def operate(self, client: Callable[[str], T], at: str = HOME) -> T:
+    async def operate[T](self, client: Callable[[str], T], at: str = HOME) -> T:
         """Call a blocking client, such as the CLI, with the address of an agent's operator API.
 
         The API needs sockets, so it runs on a real event loop that takes turns with this one.
@@ -309,7 +308,7 @@ def _round_trip(source: str, cluster: str) -> float:
     return min(0.01 * (steps + 1), 0.29) if steps else 0.001
 
 
-def play(story: Callable[[Clusterset], Awaitable[T]], folder: Path, layout: Layout) -> T:
+def play[T](story: Callable[[Clusterset], Awaitable[T]], folder: Path, layout: Layout) -> T:
     """Run a story on a new clusterset, whose agents have not started yet."""
     loop = MeteredLoop(HOME)
 

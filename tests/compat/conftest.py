@@ -48,7 +48,7 @@ def source_of(tmp_path_factory):
     def unpack(release):
         try:
             return extract(release, tmp_path_factory.mktemp(release) / "tree")
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             pytest.skip("needs the repository's Git history")
 
     return unpack

@@ -41,7 +41,7 @@ def commands(command, path="replicator"):
 def parameters(name, function):
     try:
         signature = inspect.signature(function)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return
     for position, one in enumerate(signature.parameters.values()):
         if one.name != "self" and one.kind not in {one.VAR_POSITIONAL, one.VAR_KEYWORD}:

@@ -71,7 +71,7 @@ def examples(release):
     command = ["git", "grep", "-h", "--no-line-number", "", release, "--", *PAGES]
     try:
         text = subprocess.check_output(command, cwd=ROOT, encoding="utf-8")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip("needs the repository's Git history")
     blocks = re.findall(r"(?:<!-- needs (\w+) -->\n)?```python\n(.*?)```", text, re.DOTALL)
     return {code for needs, code in blocks if not needs or find_spec(needs)}

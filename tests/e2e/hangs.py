@@ -143,7 +143,7 @@ def has_called_exit(pid):
     exiting = 0x4  # PF_EXITING
     try:
         flags = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[6]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
     return bool(int(flags) & exiting)
 

@@ -32,7 +32,7 @@ def is_running(pid: int) -> bool:
     """Read /proc, because conda-forge's Python has no ``os.pidfd_open``."""
     try:
         status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return "(zombie)" not in status
 

@@ -157,7 +157,7 @@ async def test_advice_without_kubernetes_names_none_of_its_parts(tmp_path, capsy
         affinities = {"cart": "remote", "pay": "none", "search": "none"}
         agents.deploy_everywhere(*affinities)
         policies = {name: {"global": "true", "affinity": one} for name, one in affinities.items()}
-        put(agents, *map(service_of, policies, policies.values()))
+        put(agents, *map(service_of, policies, policies.values(), strict=False))
         agents.faults.drop_pods(cluster="tundra")
         agents.faults.drop_pods(cluster="mesa", service="pay")
         await agents.settle()

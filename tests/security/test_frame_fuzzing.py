@@ -73,7 +73,7 @@ def with_items(frame: bytes, change: Callable[[list[tuple[list[Any], int]]], Non
     """Return the frame after applying ``change`` to its decoded fields."""
     try:
         fields = msgpack.unpackb(frame[1:], strict_map_key=False)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return frame
     found = places(fields)
     if found:

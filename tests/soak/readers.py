@@ -109,7 +109,7 @@ class Readers:
                     await asyncio.wait_for(self._follow(AdsClient(channel)), lifetime)
             except TimeoutError:
                 self.counts["xDS streams"] += 1
-            except (grpc.RpcError, asyncio.InvalidStateError):  # The agent is not running.
+            except grpc.RpcError, asyncio.InvalidStateError:  # The agent is not running.
                 await asyncio.sleep(1)
 
     async def _follow(self, client):

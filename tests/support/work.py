@@ -39,8 +39,8 @@ def measure_work():
 def own_calls(events=frozenset({"call", "c_call"})):
     """Count the calls that the block itself makes, for comparisons of small numbers.
 
-    A profiler also counts the garbage collector's callbacks and finalizers, and from Python 3.12 on
-    the calls of other threads, such as that of xdist.
+    A profiler also counts the garbage collector's callbacks and finalizers, and the calls of other
+    threads, such as that of xdist.
     """
     work, former, was_collecting = Work(), sys.getprofile(), gc.isenabled()
 

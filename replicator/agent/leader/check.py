@@ -49,7 +49,7 @@ async def ask_leader(me: str, address: str) -> Answer | None:
             document = orjson.loads(await response.read())
     except OSError as error:
         return REFUSED if error.errno == errno.ECONNREFUSED else None
-    except (aiohttp.ClientError, orjson.JSONDecodeError):
+    except aiohttp.ClientError, orjson.JSONDecodeError:
         return None
     match document:
         case {"instance": str(instance), "leading": bool(leading), "version": str(version)}:

@@ -123,7 +123,7 @@ class StandbyDial(RemoteDial):
             async with Deadline(self._clock, self._clock.monotonic() + patience):
                 await standby.link.send(request.encode())
                 return await outcome
-        except (LinkClosed, TimeoutError):
+        except LinkClosed, TimeoutError:
             return _NO_RESULT
         finally:
             del standby.pending[request.number]

@@ -16,7 +16,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TypeVar, assert_never
+from typing import assert_never
 
 import structlog
 
@@ -29,8 +29,6 @@ from replicator.errors import JournalError
 from replicator.origins.remote_origin import RemoteOrigin
 from replicator.replication.effects import Drop, Remember, Store
 from replicator.replication.receiving import stored
-
-T = TypeVar("T")
 
 _BACKLOG = 512
 GATHER_SECONDS = 0.25
@@ -189,7 +187,7 @@ class Recorder:
         async with self._stepping:  # A flush may overlap with the task.
             return await self._step()
 
-    async def _written(self, write: Awaitable[T]) -> T:
+    async def _written[T](self, write: Awaitable[T]) -> T:
         """Await one call of the journal, and note for how long it has been running."""
         self._write_began = self._clock.monotonic()
         try:

@@ -6,25 +6,23 @@ A trace routes its service again, which is too slow to repeat for every service 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Generator, Hashable
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from clusters.model import ServiceKey
 from replicator.agent.views.traces import Survey
 from replicator.formats.traces import MAX_TRACED
-
-State = TypeVar("State")
 
 _MAX_NEW = 1000
 """How many services with new symptoms one scrape traces."""
 _SYMPTOMS_PER_STEP = 50
 
 
-class _Result(NamedTuple, Generic[State]):
+class _Result[State](NamedTuple):
     symptoms: Hashable
     state: State | None
 
 
-class TraceTurns(Generic[State]):
+class TraceTurns[State]:
     """Remembers what each service's last trace found, for as long as it needs one."""
 
     def __init__(self) -> None:

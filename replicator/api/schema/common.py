@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
-
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from replicator.formats.errors import ErrorText
 
-T = TypeVar("T")
 
-
-class Rows(TypedDict, Generic[T]):
+class Rows[T](TypedDict):
     """A list response."""
 
     # Do not inherit from this: pydantic would leave the type of the items out of the schema.

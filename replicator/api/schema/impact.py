@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, NotRequired
-
-from typing_extensions import TypedDict
+from typing import NamedTuple, NotRequired, TypedDict
 
 OUTAGE, DRAIN, EVACUATE, WEIGHT = SCENARIOS = "outage", "drain", "evacuate", "weight"
 

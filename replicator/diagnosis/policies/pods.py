@@ -6,13 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
-from typing import Generic, TypeVar
 
 from clusters.addresses import numeric_key
 from replicator.diagnosis.policies.rules import Address, IpBlock, IpRange, PodPeer, Rule, Selector
 from replicator.formats import Json
 
-_T = TypeVar("_T")
 _ADD_ON_LABEL = "k8s-app"
 """Rules for the cluster's DNS select this label, often in all namespaces."""
 NamedPorts = tuple[tuple[str, str, int], ...]
@@ -53,24 +51,24 @@ def pod_of(manifest: Json) -> Pod | None:
     return Pod(metadata["namespace"], metadata["name"], labels, addresses, ports)
 
 
-class _LabelIndex(Generic[_T]):
+class _LabelIndex[T]:
     """Evaluates label selectors on a set of objects."""
 
-    def __init__(self, objects: Iterable[tuple[_T, Mapping[str, str]]]) -> None:
-        self._by_label = defaultdict[str, dict[str, set[_T]]](dict)
+    def __init__(self, objects: Iterable[tuple[T, Mapping[str, str]]]) -> None:
+        self._by_label = defaultdict[str, dict[str, set[T]]](dict)
         for labelled, labels in objects:
             for key, value in labels.items():
                 self._by_label[key].setdefault(value, set()).add(labelled)
 
     def select(
-        self, selector: Selector, among: frozenset[_T], unsure: frozenset[_T] = frozenset()
-    ) -> frozenset[_T]:
+        self, selector: Selector, among: frozenset[T], unsure: frozenset[T] = frozenset()
+    ) -> frozenset[T]:
         """Return the objects that match. The ``unsure`` ones may have any label that they lack."""
         for key, values, negated in selector:
             by_value = self._by_label.get(key, {})
             sets = [by_value[value] for value in values or by_value if value in by_value]
-            matching = sets[0] if len(sets) == 1 else set[_T]().union(*sets)
-            if unlabelled := frozenset[_T]() if key == _ADD_ON_LABEL else among & unsure:
+            matching = sets[0] if len(sets) == 1 else set[T]().union(*sets)
+            if unlabelled := frozenset[T]() if key == _ADD_ON_LABEL else among & unsure:
                 unlabelled = unlabelled.difference(*by_value.values())
             among = among - matching if negated else among & matching | unlabelled
         return among

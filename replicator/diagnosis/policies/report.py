@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, NamedTuple
-
-from typing_extensions import TypedDict
+from typing import TYPE_CHECKING, NamedTuple, TypedDict
 
 from clusters.runtime.fairness import in_turns, names_in_turns, namespace_of
 from replicator.diagnosis.finding import Facts, Finding, Harm, Sample, Symptom

@@ -162,5 +162,5 @@ class Cluster:
             async with self._session.request(method, f"http://localhost{path}", json=body) as said:
                 answer: dict[str, Any] = await said.json()
                 return answer if said.ok else None
-        except (aiohttp.ClientError, TimeoutError, ValueError):
+        except aiohttp.ClientError, TimeoutError, ValueError:
             return None

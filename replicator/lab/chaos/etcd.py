@@ -189,5 +189,5 @@ class Etcd(Members, Victims):
             ):
                 response_body: dict[str, Any] = await answer.json()
                 return response_body if answer.ok else None
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return None

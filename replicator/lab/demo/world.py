@@ -184,5 +184,5 @@ class DemoWorld(World):
         try:
             async with self._http.get(f"http://{LOOPBACK}:{pod.port}/") as response:
                 return await response.text() if response.ok else None
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return None

@@ -229,7 +229,7 @@ class DelayingRelay:
             connection.cut()
         try:
             await self._carry(connection, reader, writer)
-        except* (OSError, asyncio.CancelledError):
+        except* OSError, asyncio.CancelledError:
             connection.cut()  # A side failed or the relay stopped: discard the remaining data.
         finally:
             connection.end()

@@ -69,7 +69,7 @@ async def writes(address):
         async with aiohttp.ClientSession(timeout=timeout) as client:
             reply = await client.post(f"http://{address}:2379/v3/kv/put", json={"key": "aw=="})
             return reply.ok
-    except (aiohttp.ClientError, TimeoutError):
+    except aiohttp.ClientError, TimeoutError:
         return False
 
 

@@ -7,7 +7,6 @@ cannot see a single C call that walks a whole table, such as a dictionary resize
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 import pytest
 
@@ -32,10 +31,9 @@ SMALL, LARGE = 2 * SLICE, 4 * SLICE
 """Both sizes need more than one batch."""
 MAX_GROWTH = 1.5
 """The allowed ratio between a step's calls in the large and in the small origin."""
-T = TypeVar("T")
 
 
-def calls(work: Callable[[], T]) -> tuple[int, T]:
+def calls[T](work: Callable[[], T]) -> tuple[int, T]:
     """Return the number of calls that ``work`` makes, and its result."""
     with own_calls() as counted:
         result = work()
@@ -71,7 +69,7 @@ class ProfiledReplica:
         floor = max(floor, self.owner.floor)
         self.owner.advance(entries, version=Version(1, self.stamp), floor=floor)
 
-    def step(self, name: str, work: Callable[[], T]) -> T:
+    def step[T](self, name: str, work: Callable[[], T]) -> T:
         """Run and measure one step of the event loop."""
         counted, result = calls(work)
         self.longest[name] = max(self.longest.get(name, 0), counted)

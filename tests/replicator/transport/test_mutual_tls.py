@@ -773,7 +773,6 @@ async def test_sending_to_a_peer_that_reset_raises_link_closed(harness: TlsHarne
 async def test_a_link_can_be_aborted_after_its_transport_was_closed_twice(
     harness: TlsHarness,
 ) -> None:
-    """In Python 3.11, a TLS transport that was closed twice cannot abort."""
     host, port = (await harness.listen()).address
     context = client_context(harness.unchecked(pair(harness.ca, "fjord")))
     reader, writer = await asyncio.open_connection(host, port, ssl=context)
