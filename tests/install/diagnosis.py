@@ -15,7 +15,8 @@ def eventually_diagnosed(cluster, *causes, within=60):
     """The same, for a fault whose detection moves no traffic that a test could wait for."""
 
     def named():
-        diagnosis = cluster.replicator("doctor", "--output=wide", statuses=(0, 1))
+        # Until the probes have failed, a dark cluster is only one that could not be asked.
+        diagnosis = cluster.replicator("doctor", "--output=wide", statuses=(0, 1, 3))
         return all(cause in diagnosis for cause in causes)
 
     with suppress(TimeoutError):  # The assertion shows the output.
