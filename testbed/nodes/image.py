@@ -93,7 +93,10 @@ def _install_from_conda(package: str, program: str, root: Path) -> None:
     shutil.copy(source / "bin" / program, root / prefix / "bin")
     if not (root / prefix / "lib").exists():
         shutil.copytree(source / "lib", root / prefix / "lib", symlinks=True)
-    (root / "usr/bin" / program).symlink_to("/" / prefix / "bin" / program)
+    # With a symbolic link, a virtual environment would look for Python's library under /usr.
+    launcher = root / "usr/bin" / program
+    launcher.write_text(f'#!/bin/sh\nexec /{prefix}/bin/{program} "$@"\n', encoding="utf-8")
+    launcher.chmod(0o755)
 
 
 def _fingerprint(contents: Contents) -> str:
