@@ -7,8 +7,6 @@ implemented here and does not rely on a library's options.
 Source: MessagePack specification (github.com/msgpack/msgpack/blob/master/spec.md).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Mapping
 from io import BytesIO

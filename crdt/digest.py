@@ -16,8 +16,6 @@ Source: R. Merkle, "A Digital Signature Based on a Conventional Encryption Funct
 The digest is a hash trie, which unlike fixed buckets needs no tuning for the size of the set.
 """
 
-from __future__ import annotations
-
 from binascii import hexlify
 from bisect import bisect_left
 from collections.abc import Callable, Iterable

@@ -9,8 +9,6 @@ takes 80 bytes for a typical endpoint instead of 176, is not tracked by the garb
 is already the suffix of the entry's canonical encoding.
 """
 
-from __future__ import annotations
-
 from crdt.canonical import pack_int
 from crdt.digest import entry_digest, key_hash
 

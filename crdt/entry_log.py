@@ -8,8 +8,6 @@ log stays within about twice the size of the set.
 Positions are stored in segments of arrays and lists, at 16 bytes each.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping

@@ -4,8 +4,6 @@ All derive from :class:`CrdtError` and have a stable, machine-readable ``code``.
 states otherwise, the object that raised the exception is unchanged.
 """
 
-from __future__ import annotations
-
 
 class CrdtError(Exception):
     """Base class of this package's exceptions."""

@@ -6,8 +6,6 @@ it unchanged, and a replica commits only a state that matches it. The signature 
 :meth:`Head.canonical`. This package handles no keys, so the caller signs and verifies.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 

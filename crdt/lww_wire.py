@@ -5,8 +5,6 @@ Version 1 is ``LWWS``, the byte 1, and a canonical MessagePack map from each ele
 that it may be nested as deeply as a set allows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from math import isnan
 from typing import Any

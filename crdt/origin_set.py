@@ -15,8 +15,6 @@ Invariants: the digest covers exactly ``_entries``; stamps are unique and increa
 origin, so log order is history order; no tombstone at or below ``floor`` is kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 from itertools import islice, pairwise

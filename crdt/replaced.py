@@ -5,8 +5,6 @@ large set: a million entries take about a second to compare and a tenth of a sec
 another commit happens between batches, an element is reported with its latest value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import islice, starmap
 

@@ -5,8 +5,6 @@ It is built as chunks arrive, so the commit only has to verify it and swap it in
 to readers of the set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial

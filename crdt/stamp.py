@@ -5,8 +5,6 @@ A nanotime is Unix time in nanoseconds, from 0 to 2**63 - 1. JSON always carries
 because a double would lose precision.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import total_ordering

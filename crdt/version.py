@@ -3,8 +3,6 @@
 The epoch is the writer's fencing token. The stamp identifies the latest included change.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 Origin = str

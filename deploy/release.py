@@ -104,7 +104,7 @@ def export(commit: Commit, folder: Path) -> Path:
     archive = folder.with_suffix(".tar")
     run("git", "-c", "tar.umask=022", "archive", "--output", archive, commit.name)
     with tarfile.open(archive) as packed:
-        packed.extractall(folder, filter="data")
+        packed.extractall(folder, filter="tar")
     return folder
 
 

@@ -5,8 +5,6 @@ a schedule, and because repeated values make operations conflict. Any other stra
 each operation, inside one Hypothesis example per schedule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Turns a violation into a warning if it rests on an assumption that the user never made."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ After a schedule, one replica receives what it lacks twice: delta by delta, and 
 deltas joined. The parts of a batch are in an order in which they could have arrived singly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import reduce

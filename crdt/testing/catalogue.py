@@ -1,7 +1,5 @@
 """The list of all laws, and which of them apply to a given type."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from crdt.testing import laws, server_laws

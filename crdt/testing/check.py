@@ -5,8 +5,6 @@ readable report. The search depends on the seed in its :class:`Budget`, and uses
 database. A law that "held" had no counterexample within the budget, which is not a proof.
 """
 
-from __future__ import annotations
-
 import sys
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence

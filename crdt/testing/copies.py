@@ -4,8 +4,6 @@ Copying dominates the cost of a search, and a round trip through ``pickle`` is s
 than ``deepcopy``. Only bytes that this module has just produced are loaded.
 """
 
-from __future__ import annotations
-
 import pickle
 from contextlib import suppress
 from copy import deepcopy

@@ -7,8 +7,6 @@ plain dictionaries and tuples, so they are easy to inspect.
 Source: Shapiro et al., INRIA RR-7506 (2011), section 3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 

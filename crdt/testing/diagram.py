@@ -4,8 +4,6 @@ The output is plain text or self-contained SVG without scripts or external fonts
 always produces the same bytes.
 """
 
-from __future__ import annotations
-
 from html import escape
 from itertools import count
 

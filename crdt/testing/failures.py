@@ -5,8 +5,6 @@ to run at all, as when its subprocess has died. Nothing can be shrunk or replaye
 :class:`Stopped` carries the history to the report.
 """
 
-from __future__ import annotations
-
 import re
 from types import TracebackType
 

@@ -10,8 +10,6 @@ causes. The kit may not see all data of states with their own ``copy`` or ``rele
 rounds without a change of the view, the summary or ``equal`` end their sync.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from copy import deepcopy
 

@@ -13,8 +13,6 @@ schedule instead follows a symmetric plan from :mod:`crdt.testing.phases`.
 Source: Groce, Zhang, Eide, Chen, Regehr, "Swarm Testing" (ISSTA 2012).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from itertools import count, cycle, permutations

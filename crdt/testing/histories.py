@@ -5,8 +5,6 @@ A history first *grows* a state with distinct values, so that it needs several p
 history grows beyond the size of a buffer or a log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 from random import Random

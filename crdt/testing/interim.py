@@ -1,7 +1,5 @@
 """Keeps the violations of a running check, so that an interrupt or a timeout cannot lose them."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

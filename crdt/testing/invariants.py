@@ -1,7 +1,5 @@
 """Reads the result of an invariant, and notices one that is true only because it lacks ``all``."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -9,8 +9,6 @@ Sources: Shapiro et al., INRIA RR-7506 (2011), section 2; for deltas, Almeida, S
 "Delta State Replicated Data Types" (2018).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field, replace

@@ -9,8 +9,6 @@ the same state; other states are compared by identity. If ``release`` raises an 
 law held, the check raises ``RuntimeError``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace

@@ -5,8 +5,6 @@
 survive.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from crdt.testing.correct import ELEMENTS, Counts

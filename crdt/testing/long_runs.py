@@ -9,8 +9,6 @@ Long schedules have no clock steps, and need at least 50 ``examples``. With
 ``restarts``, half as many again restart replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import cycle, pairwise, repeat
 from random import Random

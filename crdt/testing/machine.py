@@ -6,8 +6,6 @@ operations often cover a divergence, so short parts of the run are judged too. A
 shrunk and reported as a law violation. Callers can override the machine's Hypothesis settings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain, cycle, islice, pairwise, product

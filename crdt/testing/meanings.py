@@ -10,8 +10,6 @@ Optimality" (POPL 2014), section 3; for lists, Attiya et al., "Specification and
 Collaborative Text Editing" (PODC 2016).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from itertools import product

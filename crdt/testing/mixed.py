@@ -12,8 +12,6 @@ Paths are mixed in FIFO order if a state cannot tell which of two messages it ha
 counter. The summary says so.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import NamedTuple, cast
 

@@ -11,8 +11,6 @@ a time. Without a ``merge``, a sync transfers the messages that the sender has a
 specification.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from copy import copy
 from dataclasses import dataclass, replace

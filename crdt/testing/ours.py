@@ -5,8 +5,6 @@ owns one set and keeps a copy of every other. A merge transfers each origin for 
 replica is ahead, as a delta if possible and as a snapshot otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 They have a random generator of their own, so the other laws get the same schedules without them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from functools import cached_property

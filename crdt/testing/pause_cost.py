@@ -5,8 +5,6 @@ exhaust the memory, so one history first runs with ever longer pauses. That work
 in another process, where only a clock can measure it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from time import perf_counter
 

@@ -7,8 +7,6 @@ With ``pauses`` unset, they run only if the check has passed so far and has at l
 ``examples``, and stop at the first violation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import cycle

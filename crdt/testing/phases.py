@@ -7,8 +7,6 @@ each of which performs one kind of operation and then exchanges messages. No pla
 likely ones tend to come first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 from random import Random

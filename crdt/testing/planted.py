@@ -4,8 +4,6 @@
 to see a sample report: ``examine(planted.summed_counter())``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any

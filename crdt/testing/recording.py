@@ -4,8 +4,6 @@ Events that were not applicable are omitted. If the type under test raises an ex
 recording ends with that step and includes the error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from enum import Enum

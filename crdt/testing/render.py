@@ -1,7 +1,5 @@
 """Formats values deterministically for reports."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import fields, is_dataclass

@@ -4,8 +4,6 @@ A report shows the shortest failing history as a diagram and as a table of the r
 followed by its summaries and deltas, the two values that should have been equal, and their states.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import permutations

@@ -7,8 +7,6 @@ A type may make its own random tags. Two copies of a state then differ after the
 only their views are compared from there on, and the summary says so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice

@@ -4,8 +4,6 @@ Where a law applies after every step, a *watch* implements that part, so that th
 several laws in one run.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

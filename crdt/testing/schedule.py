@@ -10,8 +10,6 @@ laws mixed paths and batch replay only schedules with ``mixed=True``, where a ``
 transfer unless it is delayed.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from hypothesis import strategies as st

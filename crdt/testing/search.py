@@ -11,8 +11,6 @@ Batches that the user did not ask for come last, followed by :mod:`crdt.testing.
 type may crash on either, and the other checks are complete by then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace

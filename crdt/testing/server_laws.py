@@ -9,8 +9,6 @@ forgets a pushed operation that the server's view has not shown. An interrupted 
 one client.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from crdt.testing.final_sync import contents

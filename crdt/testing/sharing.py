@@ -4,8 +4,6 @@ Shared memory alone is no violation, because many types never mutate what they s
 selects the merges that are worth probing; a violation is a change that reaches another state.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable, Iterator
 from dataclasses import replace

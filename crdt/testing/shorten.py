@@ -4,8 +4,6 @@ Hypothesis's shrinker takes many seconds where this one takes a tenth of a secon
 early on events from a state machine and gives up on nondeterministic types.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations, islice

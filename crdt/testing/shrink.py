@@ -5,8 +5,6 @@ The shrinker therefore also walks among failing schedules of the same length, in
 can lose an event.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ The ``repr`` of an argument is kept if it is an expression. That of an enum, an 
 plain object is not, and neither is that of anything that contains one.
 """
 
-from __future__ import annotations
-
 import ast
 import cmath
 import inspect

@@ -3,8 +3,6 @@
 A replay would otherwise blame the type for the exception, or skip the event and pass.
 """
 
-from __future__ import annotations
-
 import inspect
 
 from crdt.testing.lifetimes import unwrapped

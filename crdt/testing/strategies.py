@@ -5,8 +5,6 @@ collide, which exposes most bugs. Otherwise it covers the type's full range, inc
 boundaries.
 """
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 from hypothesis.strategies import SearchStrategy
 

@@ -8,8 +8,6 @@ Invariant: functions called through a :class:`Crdt` receive copies, so a merge t
 arguments cannot affect the result of another law.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field

@@ -11,8 +11,6 @@ A replica that ends with the wrong view only makes a schedule *suspect*; the law
 counted in events, weighted by the length of the history, so no clock limits the search.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from copy import copy

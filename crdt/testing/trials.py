@@ -1,7 +1,5 @@
 """Notices that a type has stopped working, while the history that stopped it is still known."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

@@ -4,8 +4,6 @@ A mistake would make laws fail for a reason that has nothing to do with replicat
 reports only what cannot be intended, names the function and gives the fix.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy

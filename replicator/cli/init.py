@@ -29,6 +29,7 @@ from replicator.cli.advertising import SETTING, Advertise, inherited_mode, mode_
 from replicator.config import load_config
 from replicator.console.output import say
 from replicator.errors import ConfigError, InputError, PkiError
+from replicator.paths import exists
 from replicator.transport.certificate_authority import (
     Authority,
     create_ca,
@@ -144,7 +145,7 @@ def lay_out(
     kept = [name for name, _ in wanted if _is_complete(folder / name)]
     if advertise is None and any(mode_of(folder / name) is None for name, _ in wanted):
         advertise = inherited_mode(folder, known)
-    fresh = not (folder / AUTHORITY_FOLDER / "ca.crt").exists()
+    fresh = not exists(folder / AUTHORITY_FOLDER / "ca.crt")
     authority = _authority(folder, trust_domain or clusterset, now, used=bool(known or kept))
     _write_register(register, members.values())
     result = InitResult(members, kept=kept, operator=fresh, advertise=advertise)
@@ -154,7 +155,7 @@ def lay_out(
         if name not in kept:
             _make_cluster(folder / name, clusterset, authority, members[name], others, now, values)
             result.created.append(name)
-        elif not (path := folder / name / "values.yaml").exists():  # release 0.1 wrote none
+        elif not exists(path := folder / name / "values.yaml"):  # release 0.1 wrote none
             write_new({path: values})
     result.missing_peers = _missing_peers(folder, members, result.created)
     return result
@@ -163,7 +164,7 @@ def lay_out(
 def _authority(folder: Path, trust_domain: str, now: datetime, *, used: bool) -> Authority:
     """Load the existing CA, or create one if the directory has no clusters yet."""
     inner = folder / AUTHORITY_FOLDER
-    if any((inner / name).exists() for name in ("ca.crt", "ca.key")):
+    if any(exists(inner / name) for name in ("ca.crt", "ca.key")):
         return load_authority(inner, now, trust_domain)
     if used:
         message = f"{inner} lacks ca.crt and ca.key, but clusters were already created with that CA"
@@ -228,7 +229,7 @@ def _with_ports(
 
 def _is_complete(folder: Path) -> bool:
     """Return whether a cluster's files exist. Raises :class:`PkiError` if only some do."""
-    present = [name for name in _CLUSTER_FILES if (folder / name).exists()]
+    present = [name for name in _CLUSTER_FILES if exists(folder / name)]
     if present and len(present) < len(_CLUSTER_FILES):
         missing = ", ".join(name for name in _CLUSTER_FILES if name not in present)
         message = f"{folder} contains {', '.join(present)} but lacks {missing}"
@@ -336,7 +337,7 @@ def _missing_peers(
 
 
 def _read_register(path: Path) -> dict[str, Member]:
-    if not path.exists():
+    if not exists(path):
         return {}
     try:
         document = yaml.safe_load(path.read_bytes())

@@ -10,6 +10,7 @@ import typer
 
 from replicator.console.output import ReportFormat, emit, say, warn
 from replicator.errors import CheckFailedError, InputError
+from replicator.paths import exists
 from replicator.transport.certificate_authority import (
     AUTHORITY_DAYS,
     CLUSTER_DAYS,
@@ -147,8 +148,8 @@ def check_files(
     now = datetime.now(UTC)
     default_key = file.with_suffix(".key")
     default_bundle = file.with_name("ca.crt")
-    key = key or (default_key if default_key.exists() else None)
-    bundle = bundle or (default_bundle if default_bundle.exists() else None)
+    key = key or (default_key if exists(default_key) else None)
+    bundle = bundle or (default_bundle if exists(default_bundle) else None)
     report = check(file, now, key=key, bundle=bundle)
     if output is ReportFormat.TABLE:
         _print_report(report, now)

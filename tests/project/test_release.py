@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 import tarfile
 from pathlib import Path
 
@@ -80,6 +81,10 @@ def test_the_release_page_warns_if_the_image_has_no_registry(tmp_path, registry,
 
 @pytest.mark.skipif(not (release.ROOT / ".git").exists(), reason="needs a Git checkout")
 def test_an_exported_commit_is_world_readable_and_keeps_its_executables(tmp_path: Path) -> None:
-    source = release.export(release.Commit("HEAD", 0), tmp_path / "source")
+    former = os.umask(0o077)
+    try:
+        source = release.export(release.Commit("HEAD", 0), tmp_path / "source")
+    finally:
+        os.umask(former)
     modes = [(source / name).stat().st_mode & 0o777 for name in ("Makefile", ".ci", ".ci/run")]
     assert modes == [0o644, 0o755, 0o755]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import resource
 import sqlite3
@@ -402,3 +403,22 @@ def test_a_large_change_needs_no_temporary_directory(tmp_path):
     command = [sys.executable, "-c", LARGE_CHANGE, str(tmp_path / "state")]
     subprocess.run(command, env=os.environ | {"SQLITE_TMPDIR": str(scratch)}, check=True)
     assert scratch.stat().st_mtime_ns == 0
+
+
+async def test_a_journal_that_cannot_be_looked_up_is_not_replaced_with_an_empty_one(
+    tmp_path, monkeypatch
+):
+    await populate(tmp_path)
+    before = {path: path.read_bytes() for path in tmp_path.glob("*.db")}
+    failing, stat = {str(path) for path in before}, os.stat
+
+    def fail_once(path, **options):
+        if str(path) in failing:
+            failing.remove(str(path))
+            raise OSError(errno.EIO, os.strerror(errno.EIO), path)
+        return stat(path, **options)
+
+    monkeypatch.setattr(os, "stat", fail_once)
+    assert "Input/output error" in str(await load_error(tmp_path))
+    assert before
+    assert {path: path.read_bytes() for path in before} == before

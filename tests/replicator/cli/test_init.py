@@ -6,6 +6,7 @@ import os
 import shutil
 import stat
 import subprocess
+import tempfile
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from replicator.api.address import TcpAddress
 from replicator.config import Config, Peer, load_config
 from replicator.protocol.identity import PeerIdentity
 from replicator.transport.certificate_check import check
+from tests.clusters.folder.watched_directory import unprivileged
 from tests.replicator.cli.command import CommandResult, run
 from tests.support.certificates import handshake
 
@@ -402,3 +404,20 @@ def test_a_machine_probes_unless_it_listens_only_on_loopback(capsys, folder, hos
     init(capsys, folder, f"east={host}:7443")
     scope = ProbeSettings(config_of(folder, "east"), {}, None).scope()
     assert (not scope.disabled) == probes
+
+
+@pytest.mark.parametrize("unreadable", ["ca", "fjord"])
+def test_an_unreadable_directory_is_not_reported_as_lost(capsys, unreadable):
+    """This happens after a first run with sudo."""
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        init(capsys, folder, "fjord=fjord.example:7443")
+        for path in (folder, *folder.rglob("*")):
+            path.chmod(0o777)
+        (folder / unreadable).chmod(0)
+        with unprivileged():
+            done = init(capsys, folder, "fjord=fjord.example:7443", "mesa=mesa.example:7443")
+        assert not (folder / "mesa").exists()
+    assert done.status == 2
+    assert f"{folder / unreadable}/" in done.err
+    assert "Permission denied" in done.err
