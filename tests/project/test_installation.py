@@ -69,7 +69,7 @@ def test_the_package_installs_alone_and_runs_two_agents(run, venv, tmp_path, mon
         case "git":
             pip_install(run, venv, f"git+{checkout.as_uri()}")
         case "pipx":
-            run("pipx", "install", checkout)
+            run("pipx", "install", "--python", sys.executable, checkout)
         case "uv":
             run("uv", "tool", "install", "--python", sys.executable, checkout)
     shutil.rmtree(checkout)
