@@ -77,8 +77,15 @@ def endpoint(number: int) -> tuple[bytes, bytes]:
 
 
 def allocated(work: Callable[[], object]) -> tuple[int, int]:
-    """Return the bytes that ``work`` retains, and its peak allocation."""
+    """Return the bytes that ``work`` retains, and its peak allocation.
+
+    tracemalloc also counts other threads, such as that of xdist, so the lower of two runs counts.
+    """
     work()  # Exclude one-time allocations, including those of the coverage tracer.
+    return min(allocated_once(work), allocated_once(work))
+
+
+def allocated_once(work: Callable[[], object]) -> tuple[int, int]:
     tracemalloc.start()
     try:
         kept = work()
