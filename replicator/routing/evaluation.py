@@ -110,13 +110,23 @@ class Evaluation:
             best = best_of_family.get(demand.family, WORST_ALLOWED)
             best_of_family[demand.family] = min(limit, best)
         for demand, own_limit in zip(self.demands, limits, strict=True):
-            # An endpoint is turned on for all of its ports. A port that only a dead cluster
-            # offers must therefore not bring that cluster back while other ports are served.
-            limit = own_limit if is_expected_to_answer(own_limit) else best_of_family[demand.family]
+            # An endpoint is turned on for all of its ports. A port that only dead pods may
+            # offer must therefore not bring those pods back while other ports are served.
+            may_be_dead = self._may_be_dead(demand, own_limit, in_use)
+            limit = best_of_family[demand.family] if may_be_dead else own_limit
             candidates = self._candidates(demand, limit, in_use)
             selected = select(self.tiers, candidates, demand.ready, self.inputs.policy.min_ready)
             self._turn_on(demand, selected, Addition(Need.POLICY, selected & demand.ready.keys()))
             self._note_passed_over(demand)
+
+    def _may_be_dead(self, demand: Demand, limit: int, in_use: tuple[str, ...]) -> bool:
+        """Whether a port's best clusters are down, or have returned and await their retest."""
+        if not is_expected_to_answer(limit):
+            return True
+        return has_fault(limit, Rank.RECOVERING) and all(
+            name not in in_use and self.inputs.probed(name).unchecked
+            for name in self._candidates(demand, limit, in_use) & demand.ready.keys()
+        )
 
     def _candidates(self, demand: Demand, limit: int, in_use: tuple[str, ...]) -> set[str]:
         """Return the clusters that are healthy enough to serve a port."""
