@@ -148,15 +148,20 @@ def has_unverified_clusters(east):
     return "has accepted a probe" in east.replicator("doctor", "-o", "wide", statuses=(0, 1))
 
 
-def test_probes_that_are_blocked_from_the_start_move_no_traffic(traffic, east, north):
+def test_probes_that_are_blocked_from_the_start_fail_no_connection(traffic, east, north):
     [client] = pod_status(east, "client", "podIP")
     probes = f"{faults.leaving(east.addresses.index)} ip saddr != {client} tcp dport 8080"
-    with traffic.stays(HEALTHY), ExitStack() as stack:
-        with outages.agents_down(east):
-            outages.delete_checkpoint(east)
-            stack.enter_context(faults.dropped(probes))
-        traffic.holds(HEALTHY, QUIET)
-        assert has_unverified_clusters(east)
+    # Only the local pods have answered. A service without any has nowhere better to go.
+    at_home = routes() | {"remote": HEALTHY["remote"]}
+    with traffic.lossless():
+        with ExitStack() as stack:
+            with outages.agents_down(east):
+                outages.delete_checkpoint(east)
+                stack.enter_context(faults.dropped(probes))
+            traffic.settles(at_home)
+            traffic.holds(at_home, QUIET)
+            assert "never_answered" in east.replicator("doctor", "--output=json", statuses=(1,))
+        traffic.settles(HEALTHY)
     # Until then, the next test's outage could not be detected.
     wait_for(lambda: not has_unverified_clusters(east), "the first accepted probes")
 

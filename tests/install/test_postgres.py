@@ -1,7 +1,6 @@
 """The writers of the guide's PostgreSQL follow the primary that Patroni elects."""
 
 import base64
-import json
 from contextlib import contextmanager
 
 import pytest
@@ -12,9 +11,10 @@ from testbed.install.databases import clients, members
 from testbed.install.databases.members import POSTGRES
 from testbed.waiting import wait_for
 
+from .patroni import SCOPE, settled_primary, switch_over
+
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
-SCOPE = f"--namespace={POSTGRES.namespace}"
 HOST = "postgres-client.pg.svc.cluster.local"
 
 
@@ -31,30 +31,6 @@ def streaming_replicas(cluster):
     query = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
     psql = "psql", "-h", HOST, "-U", "postgres", "-Atc", query
     return int(cluster.kubectl(SCOPE, "exec", "postgres-0", "--", *psql))
-
-
-def patronictl(cluster, *words):
-    return cluster.kubectl(SCOPE, "exec", "postgres-0", "--", "patronictl", *words)
-
-
-def settled_primary(east):
-    """Wait until both replicas follow the primary, and return its cluster."""
-
-    def find():
-        rows = json.loads(patronictl(east, "list", "--format=json"))
-        states = [(row["State"], row.get("TL")) for row in rows]
-        leaders = [row["Member"] for row in rows if row["Role"] == "Leader"]
-        return leaders if states == [("running", rows[0].get("TL"))] * 3 else []
-
-    wait_for(find, "a primary with two replicas", RECOVERY)
-    return find()[0]
-
-
-def switch_over(east, to):
-    if settled_primary(east) != to:
-        # patronictl also exits with 0 when Patroni refuses.
-        printed = patronictl(east, "switchover", "--candidate", to, "--force")
-        assert f'Successfully switched over to "{to}"' in printed
 
 
 def address_of(cluster):

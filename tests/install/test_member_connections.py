@@ -1,0 +1,67 @@
+"""Node agents close only the silent connections to a database's members, and cause no election."""
+
+import json
+import time
+
+import pytest
+
+from testbed.install import outages
+from testbed.install.clusters import in_parallel
+from testbed.install.databases import members
+from testbed.install.databases.members import ETCD, POSTGRES
+from testbed.install.stock import clients, servers
+from testbed.install.stock.outages import QUIET
+from testbed.install.stock.scenarios import Site
+from testbed.nodes import faults
+from testbed.waiting import wait_for
+
+from . import patroni
+from .diagnosis import eventually_diagnosed, pods_unreachable
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
+
+WITHOUT_TIMEOUT = {"grpc-stream", "postgres", "redis"}
+"""These clients would wait for a lost server for many minutes."""
+
+
+def test_connections_to_a_member_end_in_a_dark_region_and_its_name_stays(with_node_agents):
+    site = Site(with_node_agents)
+    with site.connected(), servers.as_member(site.north) as name:
+        clients.wait_for_route(site.local, name, "north", within=35)
+        with site.running("north", host=name) as peers:
+            with outages.dark(site.north):
+                wait_for(lambda: peers.closed().keys() >= WITHOUT_TIMEOUT, "the closings", 30)
+                assert clients.resolved(site.local, name)
+            peers.settle("north")
+
+
+def etcd_term(cluster):
+    """Return the cluster of etcd's leader, and the number of its election."""
+    status = "etcdctl", "--command-timeout=30s", "endpoint", "status", "--cluster", "-w", "json"
+    rows = json.loads(cluster.kubectl("--namespace=db", "exec", "etcd-0", "--", *status))
+    [leader] = (
+        row for row in rows if row["Status"]["header"]["member_id"] == row["Status"]["leader"]
+    )
+    return leader["Endpoint"].split(".")[1], max(row["Status"]["raftTerm"] for row in rows)
+
+
+@pytest.mark.parametrize(
+    ("database", "term"), [(ETCD, etcd_term), (POSTGRES, patroni.settled_term)], ids=["etcd", "pg"]
+)
+def test_the_leader_stays_through_a_false_alarm_and_a_followers_outage(
+    with_node_agents, database, term
+):
+    clusters = with_node_agents
+    with members.installed(database, clusters.values()):
+        in_parallel(database.wait_for, clusters.values())
+        before = term(clusters["east"])
+        leader = clusters[before[0]]
+        observer, follower = (cluster for cluster in clusters.values() if cluster is not leader)
+        # Probes fail, but the members' open connections work, and could not be opened again.
+        no_handshakes = faults.dropped(f"{faults.entering(leader.addresses.index)} {faults.SYN}")
+        for fault, lost in [(no_handshakes, leader), (outages.dark(follower), follower)]:
+            with fault:
+                eventually_diagnosed(observer, pods_unreachable(lost))
+                time.sleep(2 * QUIET)
+            in_parallel(database.wait_for, clusters.values())
+            assert term(observer) == before, f"while {lost.name} was unreachable"
