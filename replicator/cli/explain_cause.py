@@ -1,12 +1,12 @@
 """Continues the trace of ``replicator explain`` in the other clusters, as ``doctor`` does."""
 
-from concurrent.futures import ThreadPoolExecutor
 from math import inf
 from typing import TYPE_CHECKING, cast
 
 from clusters.runtime.problem import Problem
 from replicator.api.address import parse_address
 from replicator.api.client import AgentClient
+from replicator.cli.all_agents import ask_each
 from replicator.console.output import connect, say
 from replicator.diagnosis.coverage import coverage_of
 from replicator.diagnosis.findings import LATE_SECONDS
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from replicator.formats.errors import ErrorText
 
 _PATIENCE_SECONDS = 2.0
-_MAX_QUERIES = 32
 
 
 def complete_cause(agent: str, document: ExplainResult) -> None:
@@ -60,18 +59,13 @@ def _explanations(
 ) -> dict[str, Explanation]:
     """Ask all ``clusters`` at once, so that frozen agents delay the command only once."""
 
-    def ask(cluster: str) -> Explanation | None:
+    def ask(cluster: str) -> Explanation:
         client = AgentClient(parse_address(agent), patience=_PATIENCE_SECONDS, at=cluster)
-        try:
-            return client.explain(document["namespace"], document["service"], None)
-        except ReplicatorError:
-            return None
+        return client.explain(document["namespace"], document["service"], None)
 
-    others = [cluster for cluster in clusters if cluster != document["cluster"]]
-    with ThreadPoolExecutor(_MAX_QUERIES) as pool:
-        answers = dict(zip(others, pool.map(ask, others), strict=True))
+    answers = ask_each((cluster for cluster in clusters if cluster != document["cluster"]), ask)
     return {document["cluster"]: document} | {
-        name: answer for name, answer in answers.items() if answer
+        name: answer for name, answer in answers.items() if not isinstance(answer, ReplicatorError)
     }
 
 
