@@ -68,7 +68,7 @@ def decide(view: ServiceView, output: Output, preview: Preview) -> Decided:
         lost = {
             endpoint.address
             for endpoint in part.endpoints
-            if is_lost_member(inputs, cluster, part, endpoint)
+            if is_lost_member(inputs, result, cluster, endpoint)
         }
         for backend, verdict in decided.items():
             is_in_use = backend.address in offered and backend.address not in lost

@@ -9,9 +9,9 @@ A route only steers new connections. The connections to an endpoint that it turn
 - never for packet loss, or while Kubernetes itself lists the endpoint.
 
 Nothing is closed unless another usable endpoint serves the same port and address family. A last
-resort is not usable. The exception is a database's member in an unreachable cluster: its clients
-know the other members, but try them only once their connection has ended. A working connection is
-not closed if its client could then be sent to an endpoint that fails probes.
+resort is not usable. The exception is a database's member in an unreachable cluster, while another
+member is reachable: clients try that one only once their connection has ended. A working connection
+is not closed if its client could then be sent to an endpoint that fails probes.
 """
 
 from collections.abc import Iterator
@@ -133,8 +133,9 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
             is_demoted = part.reason is Reason.NOT_WRITER and not published.ready
             is_listed = condition.always_listed and not is_demoted
             may_switch = _may_switch_family(inputs, part, published, rule)
+            is_lost = is_lost_member(inputs, route, name, published)
             for backend in backends_of(routed):
-                if is_lost_member(inputs, name, part, published) and backend.port.protocol == "TCP":
+                if is_lost and backend.port.protocol == "TCP":
                     decided[backend] = rule
                     continue
                 if backend.socket in in_use or is_listed:
@@ -148,9 +149,9 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
     return by_cluster
 
 
-def is_lost_member(inputs: Inputs, cluster: str, part: ClusterRoute, endpoint: Endpoint) -> bool:
-    """Whether a pod stays ready only to keep its DNS name, in a cluster that is unreachable."""
-    is_member = part.keeps_members and endpoint.hostname is not None
+def is_lost_member(inputs: Inputs, route: Route, cluster: str, endpoint: Endpoint) -> bool:
+    """Whether a pod in an unreachable cluster keeps its DNS name, and another could replace it."""
+    is_member = cluster in route.summary.lost_members and endpoint.hostname is not None
     return is_member and inputs.probed(cluster).unreachable
 
 

@@ -26,7 +26,11 @@ WITHOUT_TIMEOUT = {"grpc-stream", "postgres", "redis"}
 
 def test_connections_to_a_member_end_in_a_dark_region_and_its_name_stays(with_node_agents):
     site = Site(with_node_agents)
-    with site.connected(), servers.as_member(site.north) as name:
+    with (
+        site.connected(),
+        servers.as_member(with_node_agents[site.spare]),
+        servers.as_member(site.north) as name,
+    ):
         clients.wait_for_route(site.local, name, "north", within=35)
         with site.running("north", host=name) as peers:
             with outages.dark(site.north):

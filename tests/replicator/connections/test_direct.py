@@ -110,6 +110,18 @@ async def test_a_members_own_port_is_closed_in_an_outage_without_a_second_servic
     assert [(order.direct, order.target.outage) for order in orders] == [(WEST, True)]
 
 
+@pytest.mark.parametrize("others", ["absent", "unreachable"])
+async def test_connections_to_members_stay_while_no_other_member_could_take_them(others):
+    region = Region()
+    if others == "absent":
+        region.remote = {"west": region.remote["west"]}
+    add_peers(region, (Port("peer", 7000),), hostnames="true")
+    await direct(region)
+    region.set_unreachable(*region.remote)
+    await direct(region)
+    assert [order for order in region.document.orders if order.target.port == 7000] == []
+
+
 async def test_the_drain_of_one_service_keeps_the_direct_connections_to_a_shared_pod():
     region = Region(close_connections_after="0s")
     add_peers(region, close_connections_after="0s")
