@@ -38,6 +38,8 @@ _PATHS = {
 """The paths of each resource, the preferred API version first."""
 _AWS = "/apis/networking.k8s.aws/v1alpha1"
 _TIMEOUT = "--request-timeout=30s"
+_UNREADABLE = ReplicatorError, ValueError, LookupError, TypeError
+"""The errors of a failed request, and of a response with an unexpected shape."""
 _PAGE = 5000
 """Objects per request. Each request starts kubectl, and each page is held in memory."""
 _ITEMS = re.compile(r'"items":\s*\[\s*')
@@ -81,19 +83,21 @@ def _with_cilium(
     report: PolicyReport, context: str | None, agent: str, scope: set[tuple[str, str]] | None
 ) -> PolicyReport:
     """Name Cilium's egress policies, and drop its kinds that have no objects."""
+    unread = list(report.unread_kinds or ())
+    manifests = {}
     for resource in cilium.KINDS:
-        kind = f"{resource}.cilium.io"
-        unread = report.unread_kinds or ()
-        if kind not in unread:
+        if (kind := f"{resource}.cilium.io") not in unread:
             continue
         # A kind that cannot be listed stays in the note.
-        with suppress(ReplicatorError, ValueError, LookupError, TypeError):
-            if manifests := list(_objects(context, resource)):
-                found = cilium.egress_policies(resource, manifests, _services(agent, scope))
-                report = report._replace(cilium_egress=(*report.cilium_egress, *found))
-            else:
-                rest = tuple(other for other in unread if other != kind)
-                report = report._replace(unread_kinds=rest)
+        with suppress(*_UNREADABLE):
+            manifests[resource] = list(_objects(context, resource))
+            if not manifests[resource]:
+                unread.remove(kind)
+                report = report._replace(unread_kinds=tuple(unread))
+    if any(manifests.values()):
+        with suppress(*_UNREADABLE):
+            found = cilium.egress_policies(manifests, _services(agent, scope))
+            report = report._replace(cilium_egress=tuple(found))
     return report
 
 
@@ -108,7 +112,7 @@ def _unread_kinds(context: str | None) -> tuple[str, ...] | None:
         return other_kinds(
             lambda path: json.loads(kubectl(context, "get", "--raw", path, _TIMEOUT))
         )
-    except ReplicatorError, ValueError, LookupError, TypeError:
+    except _UNREADABLE:
         return None
 
 

@@ -250,6 +250,13 @@ async def test_cilium_policies_are_named_if_they_restrict_egress(
             out = await output_with(cilium_policy("out", egress=rules), cilium_policy("in"))
             assert "the egress rules of CiliumNetworkPolicy shop/out" in out
             assert ("by toServices" in out, "shop/in" in out) == (False, False)
+        # Policies add up for the pods that both select.
+        web, other = ({"matchLabels": {"app": app}} for app in ("web", "other"))
+        restricting = cilium_policy("out", egress=[to_cart], endpointSelector=web)
+        for selector, warns in [(web, False), ({}, False), (other, True)]:
+            remote = [{"toCIDR": ["10.0.0.0/8"]}]
+            admitting = cilium_policy("remote", egress=remote, endpointSelector=selector)
+            assert (warning in await output_with(restricting, admitting)) == warns, selector
 
 
 @pytest.mark.extended
