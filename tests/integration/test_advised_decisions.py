@@ -82,6 +82,8 @@ async def test_the_end_of_a_drain_is_offered_only_once_its_cluster_is_back(
 @in_virtual_time
 async def test_a_silent_cluster_whose_pods_answer_is_undrained_and_not_forgotten(clusterset):
     async with clusterset as agents:
+        for cluster in CLUSTERS:  # As in a real cluster; the harness lets only fjord probe.
+            await agents.configure(cluster, probes={"enabled": True})
         await agents.settle(15)
         before = routes(agents)
         await agents.command("drain", "mesa")

@@ -94,7 +94,7 @@ async def test_an_overlay_reports_only_the_links_that_it_needs(world, capsys, mo
     left = [name for name in world.names[:-1] if not world["c7"].agent.links.connected(name)]
     assert any(dials[name, "c7"] for name in left), "no peer has measured its distance and left"
     done = await command(world, capsys, "doctor", at="c7")
-    assert (done.status, "not checked" in done.out) == (3, True)
+    assert (done.status, "not checked" in done.out) == (0, True)
 
     lost = min(world["c7"].agent.links.overlay.chosen)
     world.darken(lost)

@@ -18,6 +18,7 @@ from replicator.api.server import OperatorServer
 from testbed.virtual.agent_harness import AgentHarness
 
 pytestmark = pytest.mark.slow
+LONGEST_REQUEST_LINE = 8190
 MODES = {"valid": GenerationMode.POSITIVE, "invalid": GenerationMode.NEGATIVE}
 
 
@@ -64,6 +65,9 @@ def exercise(operation: Any, mode: GenerationMode) -> int:
             case.path_parameters["cluster"] = "fjord"  # a connected peer
         answer = case.call()
         assert answer.status_code != 500
+        if len(answer.request.path_url) > LONGEST_REQUEST_LINE:
+            assert answer.status_code == 400  # The HTTP parser answers, in plain text.
+            return
         case.validate_response(answer, excluded_checks=excluded)
         count += 1
 
