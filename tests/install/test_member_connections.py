@@ -13,15 +13,14 @@ from testbed.install.stock import clients, servers
 from testbed.install.stock.outages import QUIET
 from testbed.install.stock.scenarios import Site
 from testbed.nodes import faults
-from testbed.waiting import wait_for
 
 from . import patroni
 from .diagnosis import eventually_diagnosed, pods_unreachable
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
-WITHOUT_TIMEOUT = {"grpc-stream", "postgres", "redis"}
-"""These clients would wait for a lost server for many minutes."""
+WITHOUT_TIMEOUT = {"grpc-stream", "http-stream", "postgres", "websocket"}
+"""These clients would wait for a lost server for many minutes, and report when they stop."""
 
 
 def test_connections_to_a_member_end_in_a_dark_region_and_its_name_stays(with_node_agents):
@@ -34,7 +33,8 @@ def test_connections_to_a_member_end_in_a_dark_region_and_its_name_stays(with_no
         clients.wait_for_route(site.local, name, "north", within=35)
         with site.running("north", host=name) as peers:
             with outages.dark(site.north):
-                wait_for(lambda: peers.closed().keys() >= WITHOUT_TIMEOUT, "the closings", 30)
+                peers.watch(QUIET)
+                assert peers.closed().keys() >= WITHOUT_TIMEOUT
                 assert clients.resolved(site.local, name)
             peers.settle("north")
 
