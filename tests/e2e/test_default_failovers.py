@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import time
 from contextlib import ExitStack, suppress
 
 import pytest
@@ -46,6 +47,16 @@ class Machines:
         text = manifest(address, name=service, service=service)
         (self.mesh / cluster / "source" / f"{service}.yaml").write_text(text)
 
+    def are_probed(self):
+        with self.namespace.entered():
+            done = subprocess.run([*CLI, "status"], capture_output=True, text=True, check=False)
+        return sum(line.endswith(" reachable") for line in done.stdout.splitlines()) == 2
+
+    def stay_with(self, addresses, seconds):
+        for _ in range(seconds):
+            time.sleep(1)
+            assert self.ready() == addresses
+
     def ready(self):
         """Return the ready addresses of shop/cart in east's files."""
         addresses = set()
@@ -72,20 +83,21 @@ def machines(tmp_path):
 
 
 def test_clients_leave_a_server_that_stops(machines):
-    def is_probed():
-        with machines.namespace.entered():
-            done = subprocess.run([*CLI, "status"], capture_output=True, text=True, check=False)
-        return sum(line.endswith(" reachable") for line in done.stdout.splitlines()) == 2
-
-    wait_for(is_probed, "probes to reach both servers", 60)
+    wait_for(machines.are_probed, "probes to reach both servers", 60)
     machines.servers["west"].close()
     wait_for(lambda: machines.ready() == {NORTH}, "a failover", 60)
 
 
 def test_clients_do_not_reach_the_service_that_took_a_stale_clusters_address(machines):
+    wait_for(machines.are_probed, "probes to reach both servers", 60)
     machines.agents["west"].kill()
+    machines.stay_with({WEST, NORTH}, seconds=15)
+    machines.namespace.nft(
+        "table ip dark { chain input { type filter hook input priority 0; "
+        f"ip daddr {WEST} tcp dport 8080 drop; }}; }}"
+    )
     wait_for(lambda: machines.ready() == {NORTH}, "clients to leave west", 60)
-    (machines.mesh / "north/source/cart.yaml").unlink()
-    wait_for(lambda: machines.ready() == {WEST}, "clients to return to the sole provider", 60)
+    machines.stay_with({NORTH}, seconds=15)
     machines.publish("north", "payroll", WEST)
-    wait_for(lambda: machines.ready() == set(), "the reused address to be dropped", 60)
+    machines.namespace.nft("delete table ip dark")
+    machines.stay_with({NORTH}, seconds=30)  # Longer than the recovery delay.

@@ -9,6 +9,7 @@ from random import Random
 import pytest
 
 from replicator.console.policy_check import _PATHS
+from replicator.diagnosis.policies import cilium
 from replicator.diagnosis.policies.check import check
 from testbed.kube import tools
 from testbed.kube.control_plane import ControlPlane
@@ -56,7 +57,7 @@ async def east(programs, tmp_path):
 
 async def blocking(plane, *scopes):
     """Run the check once for each scope, on the API server's objects."""
-    names = _PATHS.keys() - {"serviceimports"}
+    names = _PATHS.keys() - {"serviceimports", *cilium.KINDS}
     listed = {name: (await plane.admin.get(_PATHS[name][0]))["items"] for name in names}
     return [check("east", listed.__getitem__, {}, scope).blocking for scope in scopes]
 

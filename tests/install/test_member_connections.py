@@ -39,26 +39,30 @@ def test_connections_to_a_member_end_in_a_dark_region_and_its_name_stays(with_no
             peers.settle("north")
 
 
-def etcd_term(cluster):
-    """Return the cluster of etcd's leader, and the number of its election."""
+def etcd_term(clusters):
+    """Wait for all members, and return the cluster of the leader and the number of its election."""
+    in_parallel(ETCD.wait_for, clusters.values())
     status = "etcdctl", "--command-timeout=30s", "endpoint", "status", "--cluster", "-w", "json"
-    rows = json.loads(cluster.kubectl("--namespace=db", "exec", "etcd-0", "--", *status))
+    rows = json.loads(clusters["east"].kubectl("--namespace=db", "exec", "etcd-0", "--", *status))
     [leader] = (
         row for row in rows if row["Status"]["header"]["member_id"] == row["Status"]["leader"]
     )
     return leader["Endpoint"].split(".")[1], max(row["Status"]["raftTerm"] for row in rows)
 
 
+def postgres_term(clusters):
+    return patroni.settled_term(clusters["east"])
+
+
 @pytest.mark.parametrize(
-    ("database", "term"), [(ETCD, etcd_term), (POSTGRES, patroni.settled_term)], ids=["etcd", "pg"]
+    ("database", "term"), [(ETCD, etcd_term), (POSTGRES, postgres_term)], ids=["etcd", "pg"]
 )
 def test_the_leader_stays_through_a_false_alarm_and_a_followers_outage(
     with_node_agents, database, term
 ):
     clusters = with_node_agents
     with members.installed(database, clusters.values()):
-        in_parallel(database.wait_for, clusters.values())
-        before = term(clusters["east"])
+        before = term(clusters)
         leader = clusters[before[0]]
         observer, follower = (cluster for cluster in clusters.values() if cluster is not leader)
         # Probes fail, but the members' open connections work, and could not be opened again.
@@ -67,5 +71,4 @@ def test_the_leader_stays_through_a_false_alarm_and_a_followers_outage(
             with fault:
                 eventually_diagnosed(observer, pods_unreachable(lost))
                 time.sleep(2 * QUIET)
-            in_parallel(database.wait_for, clusters.values())
-            assert term(observer) == before, f"while {lost.name} was unreachable"
+            assert term(clusters) == before, f"while {lost.name} was unreachable"
