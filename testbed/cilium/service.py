@@ -61,16 +61,28 @@ class Service:
             spec = {"ports": ports}
         self._apply(cluster, _service(self.name, spec, annotations))
 
-    def serve(self, cluster: Cluster, ready: str, *, unready: str = "", of: str = "") -> None:
-        """Write the slice of the Service, of its backend, or ``of`` another one."""
+    def serve(
+        self,
+        cluster: Cluster,
+        ready: str,
+        *,
+        unready: str = "",
+        of: str = "",
+        host: Cluster | None = None,
+    ) -> None:
+        """Write the slice of the Service, of its backend, or ``of`` another one.
+
+        The servers run in ``host``, by default in the same cluster.
+        """
+        host = host or cluster
         service = of or (cluster is self._clients and self._backend) or self.name
-        port = self.target_port(cluster)
+        port = self.target_port(host)
         endpoints = []
         for name in ready + unready:
-            cluster.pods[name].listen(port)
+            host.pods[name].listen(port)
             endpoints.append(
                 {
-                    "addresses": [cluster.pods[name].address],
+                    "addresses": [host.pods[name].address],
                     "nodeName": cluster.name,
                     "targetRef": {"kind": "Pod", "namespace": "shop", "name": name},
                     "conditions": {"ready": name in ready, "serving": name in ready},

@@ -141,6 +141,15 @@ def test_ordinary_changes_break_no_open_connection(here, other, north, in_north)
         assert client.seen == ["north/a"]
 
 
+def test_a_server_that_two_clusters_list_stays_when_one_withdraws_it(here, other, north, deploy):
+    service = deploy({north: "a", other: "a"})
+    service.wait_for("north/a", f"{other.name}/a")
+    service.serve(other, "a", host=north)
+    service.wait_for("north/a")
+    service.serve(north, "b")
+    service.wait_for("north/a", "north/b", seconds=30)
+
+
 def test_clients_fail_over_without_an_agent(clusterset, here, north, deploy):
     daemon_set = clusterset.cilium_daemon_set
     with here.api.having(daemon_set):
