@@ -89,10 +89,12 @@ async def test_excluding_a_cluster_that_blocks_probes_leaves_failover_on_for_oth
         agents.dropped.update(agents.addresses("mesa", name)[0] for name in ("cart", "web"))
         await agents.settle(70)
         before, found = routes(agents), await advised(agents, r"list (\w+) in ([\w.]+)")
+        in_mesa = {("fjord", name, agents.addresses("mesa", name)[0]) for name in ("cart", "web")}
+        assert before.isdisjoint(in_mesa), "clients use pods that have never answered"
         await install(agents, "fjord", found.expand(r"\2={\1}"))
         agents.dropped.add(dead := agents.addresses("tundra", "web")[0])
         await agents.settle(50)
-        assert routes(agents) == before - {("fjord", "web", dead)}
+        assert routes(agents) == (before | in_mesa) - {("fjord", "web", dead)}
         assert await advice(agents, "path_unverified") == []
 
 
