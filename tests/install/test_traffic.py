@@ -61,15 +61,19 @@ async def test_clients_fail_over_when_all_local_pods_are_gone(clusters: Installe
 
 async def test_the_clusterset_name_reaches_only_exporting_clusters(clusters: Installed) -> None:
     exporters = clusters["east"], clusters["north"]
-    for cluster in exporters:
-        _export(cluster)
-    for cluster in clusters.values():
-        for exporter in exporters:
-            answers = wait_for_replies(cluster, exporter.name, name=f"{NAME}.clusterset.local")
-            assert "west" not in {by for _, by in answers}
-
-    for cluster in exporters:
-        cluster.kubectl(*SHOP, "delete", "serviceexport", "cart")
+    try:
+        for cluster in exporters:
+            _export(cluster)
+        # An import follows its Service's affinity, which is local.
+        wait_for_replies(clusters["east"], "east", times=50, name=f"{NAME}.clusterset.local")
+        for cluster in clusters.values():
+            set_affinity(cluster, "none")
+            for exporter in exporters:
+                answers = wait_for_replies(cluster, exporter.name, name=f"{NAME}.clusterset.local")
+                assert "west" not in {by for _, by in answers}
+    finally:
+        for cluster in exporters:
+            cluster.kubectl(*SHOP, "delete", "serviceexport", "cart")
     for cluster in clusters.values():
         gone = "--for=delete", f"--timeout={SOON}s"
         cluster.kubectl(*SHOP, "wait", "serviceimport/cart", *gone)
