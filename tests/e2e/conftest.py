@@ -41,7 +41,6 @@ FIRST_GROUPS = (
     # Long groups, which would otherwise end the run on one worker.
     "test_xds",
     "test_companions",
-    "test_upgrade",
 )
 LOGS: pytest.StashKey[Path] = pytest.StashKey()
 

@@ -75,7 +75,7 @@ def test_the_scheduled_workflow_runs_every_part_of_the_release_check():
         ("compat/test_upgrade.py", {"extended"}, {"extended"}),
         ("project/test_mutants.py", {"sim"}, {"slow"}),
         ("project/test_mutants.py", {"e2e"}, {"slow-e2e"}),
-        ("e2e/test_upgrade.py", {"e2e"}, {"quick-e2e"}),
+        ("e2e/test_lease.py", {"e2e"}, {"quick-e2e"}),
         ("e2e/test_mtu.py", {"e2e", "kernel"}, {"kernel"}),
         ("install/test_upgrade.py", {"e2e"}, {"install"}),
         ("support/clock.py", set(), set()),

@@ -8,7 +8,12 @@ import pytest
 
 from deploy.release import ROOT, Commit, export, run
 from testbed.install.clusters import IMAGE, build_image
-from tests.e2e.releases import FORMER_RELEASE, Program, former_commit, upgrade_and_roll_back
+from tests.compat.rolling_upgrade import (
+    FORMER_RELEASE,
+    Program,
+    former_commit,
+    upgrade_and_roll_back,
+)
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(1800)]
 

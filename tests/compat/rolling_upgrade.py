@@ -31,13 +31,16 @@ NEWER_SCHEMA_REGION = "eu-west-1"
 SCRIPT = b"""
 changes: 4
 faults:
-  - {fault: kill, region: us-east-1, for: 1s}
-  - {fault: kill, region: us-west-2, for: 1s}
-  - {fault: kill, region: eu-west-1, for: 1s}
-  - {fault: kill, region: us-east-1, for: 1s}
-  - {fault: kill, region: eu-west-1, for: 1s}
+  - {fault: kill, region: us-east-1, for: 1s, healthy: 2m}
+  - {fault: kill, region: us-west-2, for: 1s, healthy: 2m}
+  - {fault: kill, region: eu-west-1, for: 1s, healthy: 2m}
+  - {fault: kill, region: us-east-1, for: 1s, healthy: 2m}
+  - {fault: kill, region: eu-west-1, for: 1s, healthy: 2m}
 """
-"""Upgrades each region in turn, and then rolls two back."""
+"""Upgrades each region in turn, and then rolls two back.
+
+The time to recover includes an agent's start, which depends on the machine's load.
+"""
 
 Program = Sequence[str]
 """The command that runs an agent of one release."""

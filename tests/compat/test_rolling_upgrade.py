@@ -10,14 +10,10 @@ import pytest
 from deploy.release import Commit, export, run
 from replicator.lab.harness.processes import AGENT
 from testbed.kube.build import cache_folder
+from tests.compat.rolling_upgrade import FORMER_RELEASE, former_commit, upgrade_and_roll_back
 
-from .releases import (
-    FORMER_RELEASE,
-    former_commit,
-    upgrade_and_roll_back,
-)
-
-pytestmark = pytest.mark.e2e
+# Not an end-to-end test: it needs no API server, and a dozen of those starve its agents.
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 def python(release: Path) -> Sequence[str]:
