@@ -109,6 +109,12 @@ def traffic(east: Cluster, west: Cluster, north: Cluster) -> Iterator[Traffic]:
 
 
 @pytest.fixture
+def recovered(east: Cluster, deployed: Installed) -> None:
+    """End the recovery delay of an earlier test's outage, during which a drain strands clients."""
+    scenarios.restore_all_zones(east, deployed.values())
+
+
+@pytest.fixture
 def measured(east: Cluster, record_property) -> Stopwatch:
     return Stopwatch(east, record_property)
 

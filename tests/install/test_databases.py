@@ -34,6 +34,7 @@ def test_writes_continue_during_a_rolling_restart(database, deployed, east):
             database.restart(cluster)
 
 
+@pytest.mark.usefixtures("recovered")
 def test_a_member_rejoins_in_a_drained_cluster_and_keeps_the_quorum(database, east, west, north):
     with database.written_to(east) as expect_writes, outages.drained(east, "north", "--wait"):
         database.restart(north)

@@ -34,6 +34,7 @@ def writing(cluster):
     return clients.running(cluster, MONGO.namespace, "mongo", *MONGO.members)
 
 
+@pytest.mark.usefixtures("recovered")
 def test_writes_continue_during_a_maintenance_in_the_guides_order(deployed):
     primary, other = primary_and_another(deployed)
     with writing(other) as writer, writer.uninterrupted():

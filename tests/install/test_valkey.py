@@ -139,6 +139,7 @@ def test_an_isolated_primary_fails_the_guides_probe_and_refuses_writes(everywher
         assert valkey.command(primary, "sadd", "orders", "late").startswith("NOREPLICAS")
 
 
+@pytest.mark.usefixtures("recovered")
 def test_a_maintenance_in_the_guides_order_loses_no_write(everywhere):
     primary, (other, _) = primary_and_replicas(everywhere)
     start = time.monotonic()
