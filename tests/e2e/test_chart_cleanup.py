@@ -68,3 +68,18 @@ def test_the_hooks_pod_pulls_schedules_and_connects_as_the_agents_do():
     policy = only("NetworkPolicy", rendered)["spec"]
     assert policy["podSelector"]["matchLabels"].items() <= labels.items()
     assert {"protocol": "TCP"} in policy["egress"][0]["ports"]
+
+
+def test_argo_cds_rendering_neither_writes_nor_reads_markers():
+    assert "-helm" not in json.dumps(hooks())
+
+
+def test_the_jobs_name_changes_with_its_pod_and_fits_a_label():
+    def job_name(values):
+        return only("Job", hooks(f"fullnameOverride={'a' * 53},{values}"))["metadata"]["name"]
+
+    name = job_name("image.tag=first")
+    assert len(name) <= 63
+    assert job_name("image.tag=first,replicas=3") == name
+    assert job_name("image.tag=second") != name
+    assert job_name("image.tag=first,podLabels.team=network") != name

@@ -8,7 +8,7 @@ from clusters.kubernetes.client import ApiRefusedError
 from clusters.model import ServiceKey
 from clusters.names import derived_name
 from replicator.cleanup.scope import Scope
-from replicator.cleanup.sweep import Sweep
+from replicator.cleanup.sweep import Release, Sweep
 from testbed.virtual.virtual_loop import VirtualClock
 
 EVERYWHERE = {"writer": "prod/east", "imports": [{}]}
@@ -64,10 +64,15 @@ class Api:
         parts = path.split("/")
         if "serviceimports" in parts and self.import_versions.isdisjoint(parts):
             raise ApiRefusedError(ApiStatus(404))
-        key = parts[-1] if method == "GET" else f"{parts[-2]}/{parts[-3]}/{parts[-1]}"
+        is_list = query is not None
+        key = parts[-1] if is_list else f"{parts[-2]}/{parts[-3]}/{parts[-1]}"
         if self.refuses(method, key):
             raise ApiRefusedError(ApiStatus(403, "Forbidden", "a policy denied the request"))
-        return self._page(key, query) if method == "GET" else self._delete(key, body)
+        if is_list:
+            return self._page(key, query)
+        if key not in self.objects:
+            raise ApiRefusedError(ApiStatus(404))
+        return self.objects[key] if method == "GET" else self._delete(key, body)
 
     def _page(self, plural, query):
         label, _, value = query["labelSelector"].partition("=")
@@ -89,7 +94,8 @@ class Api:
         if not metadata.get("finalizers"):
             del self.objects[key]
 
-    async def clean_up(self, scope=EVERYWHERE):
-        sweep = Sweep(self, self.clock, Scope.parse(json.dumps(scope)), "system", "agent=true")
+    async def clean_up(self, scope=EVERYWHERE, markers=""):
+        release = Release("system", "agent=true", markers)
+        sweep = Sweep(self, self.clock, Scope.parse(json.dumps(scope)), release)
         await sweep.run()
         return sweep

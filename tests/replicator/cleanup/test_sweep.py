@@ -155,3 +155,37 @@ async def test_a_slow_api_server_gets_a_report_before_the_jobs_deadline():
     sweep = await api.clean_up()
     assert api.clock.monotonic() - began < 200
     assert "time ran out" in report(sweep)
+
+
+@pytest.mark.parametrize(
+    ("versions", "is_kept"),
+    [
+        ({"begun": "9", "finished": "10"}, False),
+        ({"begun": "10", "finished": "9"}, True),
+        ({"begun": "9"}, True),
+        ({"finished": "10"}, True),
+        ({}, True),
+    ],
+)
+@in_virtual_time
+async def test_routes_go_only_if_helm_finished_its_last_operation(versions, is_kept):
+    api = Api()
+    granted_at = api.clock.monotonic() + 10
+    api.refuses = lambda _method, _key: api.clock.monotonic() < granted_at
+    key = api.add_slice()
+    for stage, version in versions.items():
+        api.add(f"configmaps/system/helm-{stage}", resourceVersion=version)
+    sweep = await api.clean_up(markers="helm")
+    assert (key in api.objects) == is_kept
+    assert report(sweep).startswith("Kept all routes") == is_kept
+    assert not sweep.left
+
+
+@in_virtual_time
+async def test_nothing_is_deleted_while_the_markers_cannot_be_read():
+    api = Api()
+    api.refuses = lambda _method, key: key.startswith("configmaps/")
+    key = api.add_slice()
+    sweep = await api.clean_up(markers="helm")
+    assert key in api.objects
+    assert "Left all objects: 403" in report(sweep)
