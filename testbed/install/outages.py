@@ -232,7 +232,8 @@ def delete_checkpoint(cluster: Cluster) -> None:
     """Delete the ConfigMaps that agents wrote; the agents must be down."""
     kept = "replicator", "replicator-connections", "kube-root-ca.crt"
     others = ",".join(f"metadata.name!={name}" for name in kept)
-    cluster.agents("delete", "configmaps", f"--field-selector={others}")
+    no_markers = "--selector=app.kubernetes.io/name!=crdt-replicator-cleanup"
+    cluster.agents("delete", "configmaps", f"--field-selector={others}", no_markers)
 
 
 def forget_probe_results(cluster: Cluster) -> None:

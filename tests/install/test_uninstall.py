@@ -1,6 +1,7 @@
 """``helm uninstall`` leaves no route behind, and nothing else removes one."""
 
 import json
+import re
 import subprocess
 import sys
 
@@ -158,6 +159,20 @@ def test_keep_on_uninstall_lets_a_reinstall_interrupt_nobody(populated):
         traffic.settles(HEALTHY)
 
 
+def test_a_reinstall_after_a_failed_upgrade_interrupts_nobody(populated):
+    east = populated
+    before = objects(east)
+    refused = "--reuse-values", "--set=peerService.type=NodePort,peerService.nodePort=1"
+    with sending(east, HEALTHY) as traffic, traffic.lossless():
+        assert run_helm(east, "upgrade", "replicator", CHART, *refused)[0] == 1
+        status, output = run_helm(east, "uninstall", "replicator", "--wait")
+        assert status == 0
+        assert "Kept all routes" in output
+        assert objects(east) == before
+        east.install()
+        traffic.settles(HEALTHY)
+
+
 @pytest.mark.parametrize("major", [3, 4])
 def test_a_blocked_clean_up_names_what_is_left_and_frees_the_release(populated, major):
     east = populated
@@ -178,7 +193,8 @@ def test_a_blocked_clean_up_names_what_is_left_and_frees_the_release(populated, 
     assert left == [held]
     assert f"{held.partition('/')[2]}: it waits for the finalizers testbed.example/hold" in output
     assert releases(east) == []
-    assert hook_objects(east) == ["job.batch/replicator-cleanup"]
+    [job] = hook_objects(east)
+    assert job.startswith("job.batch/replicator-cleanup-")
 
 
 def test_an_image_that_cannot_be_pulled_fails_the_clean_up_and_frees_the_release(east):
@@ -189,7 +205,7 @@ def test_an_image_that_cannot_be_pulled_fails_the_clean_up_and_frees_the_release
     description = east.kubectl("--namespace=default", "describe", "jobs", HOOK)
     east.kubectl("--namespace=default", "delete", "jobs", HOOK)
     assert status == 1
-    assert "trial-cleanup failed: DeadlineExceeded" in output
+    assert re.search(r"trial-cleanup-\w+ failed: DeadlineExceeded", output)
     assert "all of them are left" in " ".join(description.split())
     assert releases(east, "default") == []
     assert hook_objects(east) == []
