@@ -197,8 +197,11 @@ async def test_an_upgrade_that_cannot_even_write_its_marker_keeps_routes(release
 @slow
 @both_helms
 async def test_an_online_rendering_can_be_applied_again_with_another_image(release):
+    online = ["--dry-run=server", "--take-ownership"]  # Helm refuses objects that kubectl made.
+    if release.major == 3:
+        online.append("--validate")
     for tag in ("first", "second", "second"):
-        rendering = await release.deploy("template", "--dry-run=server", f"--set=image.tag={tag}")
+        rendering = await release.deploy("template", *online, f"--set=image.tag={tag}")
         await release.kubectl("apply", "--filename=-", given=rendering)
         await release.kubectl("wait", "jobs", "--all", "--for=condition=Complete", "--timeout=90s")
     assert await release.has_route()
