@@ -137,7 +137,8 @@ async def test_installs_that_fail_and_undo_themselves_keep_the_kept_routes(relea
 @slow
 @both_helms
 async def test_a_first_install_that_times_out_keeps_routes(release):
-    await release.deploy("install", "--wait", "--timeout=3s", status=1)
+    await release.kubectl("delete", "namespace", release.namespace)  # The chart looks into it.
+    await release.deploy("install", "--create-namespace", "--wait", "--timeout=3s", status=1)
     await release.uninstall_keeps_the_route()
 
 
