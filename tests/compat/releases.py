@@ -18,6 +18,7 @@ COMMITS = {
     "1.13": "f4fd85d4",
     "1.14": "9307fb3b",
     "2.0": "aa90f859",
+    "2.1": "c2f72507",
 }
 """The commit of each version, oldest first."""
 RELEASES = tuple(COMMITS.values())

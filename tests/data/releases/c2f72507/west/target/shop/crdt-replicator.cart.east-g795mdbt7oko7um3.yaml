@@ -1,0 +1,32 @@
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata:
+  name: crdt-replicator.cart.east-g795mdbt7oko7um3
+  namespace: shop
+  labels:
+    endpointslice.kubernetes.io/managed-by: crdt-replicator
+    multicluster.kubernetes.io/source-cluster: east
+    multicluster.kubernetes.io/service-name: cart
+    kubernetes.io/service-name: derived-bsqa4s8pq5
+  annotations:
+    replicator.dev/slice-key: '["cart","east","IPv4","2sgmvm3q1el5cig8",0]'
+    replicator.dev/published: '{"10.1.0.1":"ready","10.1.0.2":"ready"}'
+    replicator.dev/format: '1.7'
+addressType: IPv4
+ports:
+- name: http
+  protocol: TCP
+  port: 8080
+endpoints:
+- addresses:
+  - 10.1.0.1
+  conditions:
+    ready: false
+    serving: false
+    terminating: false
+- addresses:
+  - 10.1.0.2
+  conditions:
+    ready: false
+    serving: false
+    terminating: false
