@@ -58,7 +58,7 @@ def export_conditions(
         reason = "Pending" if valid else "Failed"
         ready = Condition("Ready", status=False, reason=reason, message=text)
     if valid and opts_out:
-        text = f'the Service has the annotation {EXPORT_ANNOTATION}: "false"'
+        text = f'the Service or another of its objects has {EXPORT_ANNOTATION}: "false"'
         ready = Condition("Ready", status=False, reason="Failed", message=text)
     return (
         Condition(

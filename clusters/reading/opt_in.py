@@ -4,11 +4,13 @@ from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
 from itertools import islice
 
+from clusters.model import Manifest
+from clusters.names import text_of
 from clusters.policy import MOST_TYPOS, PREFIX
 
 EXPORT_ANNOTATION = f"{PREFIX}export"
-"""Set to ``"true"`` on a Service to export it in export mode ``annotated``, or to ``"false"`` to
-export nothing in any mode."""
+"""Set to ``"true"`` on a Service to export it in export mode ``annotated``, or to ``"false"`` on
+any of the service's objects to export nothing in any mode."""
 GLOBAL_ANNOTATION = f"{PREFIX}global"
 """Set to ``"true"`` on a Service to export it and add remote endpoints to it."""
 BAD_ANNOTATION = "bad_annotation"
@@ -18,6 +20,8 @@ IGNORED_EXPORT = "ignored_export"
 IGNORED_POLICY = "ignored_policy"
 """The ``Skipped`` reason for a valid annotation that cannot have its effect on this object."""
 _NAMES = {name.removeprefix(PREFIX): name for name in (EXPORT_ANNOTATION, GLOBAL_ANNOTATION)}
+_FALSE = frozenset({"false", "no", "n", "off", "0"})
+"""Other invalid values are no opt-out, or ``"yes"`` would stop the sharing of a global Service."""
 _NEAR = 0.8
 _NEAR_LENGTHS = range(4, 10)
 """Only a name of such a length can resemble ``export`` or ``global``."""
@@ -29,9 +33,14 @@ def is_true(annotations: Mapping[str, str], name: str) -> bool:
     return annotations.get(name, "").lower() == "true"
 
 
-def opts_out(annotations: Mapping[str, str]) -> bool:
-    """Return whether a Service forbids its export."""
-    return annotations.get(EXPORT_ANNOTATION, "").strip().lower() == "false"
+def opts_out(manifest: Manifest) -> bool:
+    """Return whether an object forbids its service's export, even with a label."""
+    text = text_of(manifest, "annotations", EXPORT_ANNOTATION)
+    return _is_false(text or text_of(manifest, "labels", EXPORT_ANNOTATION) or "")
+
+
+def _is_false(text: str) -> bool:
+    return text.strip().lower() in _FALSE
 
 
 def opt_in_typos(annotations: Mapping[str, str], labels: Mapping[str, str]) -> Iterator[str]:
@@ -40,7 +49,7 @@ def opt_in_typos(annotations: Mapping[str, str], labels: Mapping[str, str]) -> I
         value = annotations.get(name)
         if value is None and name in labels:
             yield f"{name} is a label; make it an annotation"
-        elif value is not None and value.lower() not in {"true", "false"}:
+        elif value is not None and value.lower() != "true" and not _is_false(value):
             yield f'annotation {name} has the invalid value {value[:80]!a}; set it to "true"'
     yield from islice(_misspellings(annotations), MOST_TYPOS)
 

@@ -2,11 +2,12 @@
 
 from collections.abc import Mapping
 from enum import Enum, auto
-from typing import Any
+from typing import Any, NamedTuple
 
 from clusters.immutable import immutable
 from clusters.model import ExportValidity, Manifest, ServiceKey, Skipped
 from clusters.names import Reference
+from clusters.policy import failover_of, overlaid
 from clusters.reading.deferred import Deferred, parsed
 from clusters.reading.exports import ServiceFacts
 from clusters.reading.objects import Reading
@@ -46,6 +47,8 @@ class Record:
     """Kubernetes created these endpoints for a Service with a selector."""
     is_dumped: bool = False
     """In a directory: see :func:`~clusters.reading.medium.is_settled_by_kubernetes`."""
+    opts_out: bool = False
+    """The object forbids the export of its whole service."""
 
     def continues(self, other: Record) -> bool:
         """Return whether ``other`` is an update of this object rather than a recreation."""
@@ -54,13 +57,14 @@ class Record:
 
     def has_same_content(self, other: Record) -> bool:
         """Compare role, service and parsed content, ignoring the full manifest."""
-        mine = (self.role, self.key, self.content, self.is_dumped)
-        others = (other.role, other.key, other.content, other.is_dumped)
+        mine = (self.role, self.key, self.content, self.is_dumped, self.opts_out)
+        others = (other.role, other.key, other.content, other.is_dumped, other.opts_out)
         return mine == others
 
     def is_equivalent(self, other: Record) -> bool:
         """Compare with the ``other``, later record, ignoring versions and change times."""
-        if (self.role, self.key, self.is_dumped) != (other.role, other.key, other.is_dumped):
+        mine = (self.role, self.key, self.is_dumped, self.opts_out)
+        if mine != (other.role, other.key, other.is_dumped, other.opts_out):
             return False
         if isinstance(other.content, Deferred):
             # A deferred Endpoints object is superseded, so its changes affect no service anyway.
@@ -98,9 +102,28 @@ def backend_of(record: Record) -> ServiceKey | None:
     return ServiceKey(record.key.namespace, global_service.backend)
 
 
-def policy_of(record: Record | None) -> Mapping[str, str]:
-    """Return the policy annotations of a Service or ServiceExport."""
-    if record is None:
+class Declared(NamedTuple):
+    """The fields of :class:`~clusters.model.LocalService` that say what an import inherits."""
+
+    policy: Mapping[str, str]
+    uids: tuple[str, ...]
+    failover_uid: str
+
+
+def declared_by(service: Record | None, export: Record | None) -> Declared:
+    """Combine a Service and a ServiceExport. The latter wins, as it concerns only the import."""
+    of_service = _policy_of(service)
+    of_export = _policy_of(export)
+    owner = export if of_export and failover_of(of_export) is not None else service
+    return Declared(
+        overlaid(of_service, of_export) if of_export else of_service,
+        tuple(record.uid for record in (service, export) if record and record.uid),
+        (owner and owner.uid) or "",
+    )
+
+
+def _policy_of(record: Record | None) -> Mapping[str, str]:
+    if record is None or record.role not in {Role.SERVICE, Role.EXPORT, Role.POLICY}:
         return {}
     policy: Mapping[str, str] = (
         record.content if record.role is Role.POLICY else record.content.policy

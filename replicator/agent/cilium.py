@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 
 from clusters.errors import ClusterError
-from clusters.model import Manifest
+from clusters.model import Manifest, ServiceKey
 from clusters.runtime.clock import Clock
 from clusters.runtime.problem import Problem
 from replicator.agent.cilium_release import DAEMON_SET, is_fixed
@@ -49,29 +49,40 @@ class CiliumCheck:
         self._clock = clock
         self._reroute = reroute
         self._automatic = inventory.settings.fallback == "auto"
-        self._found: bool | None = None
         self._is_safe = True
         self._error = ""
 
     async def run(self, api_resources: _Discovery, daemon_sets: _DaemonSets | None = None) -> None:
         """Poll until cancelled. Without ``daemon_sets``, Cilium's release is unknown."""
-        while not self._inventory.listed:  # Listing would overwrite the result.
+        inventory = self._inventory
+        inventory.has_cilium = None
+        while not inventory.listed:  # Listing would overwrite the result.
             await self._clock.sleep(_RETRY_SECONDS)
         while True:
             try:
                 # A finding is final, because a starting API server can omit CRDs.
-                self._found = await _has_cilium(api_resources) or bool(self._found)
-                self._inventory.has_cilium = self._found
-                self._is_safe = not self._found or await self._is_fixed(daemon_sets)
+                self._note(found=await _has_cilium(api_resources) or bool(inventory.has_cilium))
+                self._is_safe = not inventory.has_cilium or await self._is_fixed(daemon_sets)
             except ClusterError as error:
                 self._error = error.message
                 await self._clock.sleep(_RETRY_SECONDS)
                 continue
-            if self._automatic and self._inventory.fallback != self._is_safe:
-                self._inventory.fallback = self._is_safe
+            if self._automatic and inventory.fallback != self._is_safe:
+                inventory.fallback = self._is_safe
                 self._reroute()
             await self._look_for_calico(api_resources)
             await self._clock.sleep(_INTERVAL_SECONDS)
+
+    def _note(self, *, found: bool) -> None:
+        """Record the result, which decides on fallback endpoints under a Local traffic policy."""
+        inventory = self._inventory
+        if found == inventory.has_cilium:
+            return
+        inventory.has_cilium = found
+        written = set[ServiceKey]().union(*inventory.written_clusters().values())
+        services = (inventory.source.local(key).global_service for key in written)
+        if inventory.fallback and any(service and service.node_local for service in services):
+            self._reroute()
 
     async def _is_fixed(self, daemon_sets: _DaemonSets | None) -> bool:
         if daemon_sets is None:
@@ -95,7 +106,7 @@ class CiliumCheck:
                 "on an affected release, set target.fallback to auto and then restart Cilium; "
                 "if Cilium was uninstalled, delete its CRDs and restart the agents",
             )
-        if self._found is None and self._automatic and self._error:
+        if self._inventory.has_cilium is None and self._automatic and self._error:
             state = "on" if self._inventory.fallback else "off"
             yield Problem(
                 "fallback_undecided",

@@ -9,6 +9,7 @@ from clusters.addresses import IPV4, IPV6, Networks, canonical, numeric_key
 from clusters.errors import AddressError
 from clusters.model import Manifest
 from clusters.names import text_of
+from clusters.taints import deliberate_taints
 
 ADDRESS = "replicator.dev/address"
 """On a Node: the addresses to publish instead of its own, at most one per IP family."""
@@ -33,7 +34,8 @@ class _Fields(NamedTuple):
     zone: str | None
     pod_cidrs: tuple[str, ...]
     uid: str
-    is_control_plane: bool
+    is_reserved: bool
+    """It belongs to the control plane, and a taint keeps the pods of users off it."""
 
 
 class Node(NamedTuple):
@@ -67,7 +69,7 @@ class Nodes:
         self._annotated = 0
         """How many Nodes have the annotation."""
         self._plain_workers = 0
-        """How many Nodes lack it. The control plane runs no pods of users, and does not count."""
+        """How many Nodes lack it. Those that are reserved for the control plane do not count."""
         self._most_unannotated = 0
         """The largest number of workers that have lacked the annotation at one time."""
         self._has_begun = False
@@ -171,7 +173,7 @@ def _is_annotated(fields: _Fields | None) -> bool:
 
 
 def _is_plain_worker(fields: _Fields | None) -> bool:
-    return fields is not None and fields.override is None and not fields.is_control_plane
+    return fields is not None and fields.override is None and not fields.is_reserved
 
 
 def _membership(cidrs: Iterable[str]) -> Callable[[str], bool]:
@@ -218,7 +220,7 @@ def _fields_of(manifest: Manifest) -> _Fields:
         zone or None,
         tuple(map(str, filter(None, cidrs))),
         uid,
-        is_control_plane,
+        is_control_plane and any(deliberate_taints(manifest)),
     )
 
 

@@ -6,9 +6,7 @@ The absence of a pod does not show that, because a quota or Pod Security also pr
 from collections.abc import Mapping
 
 from clusters.model import Manifest
-
-_CONDITION_TAINTS = "node.kubernetes.io/"
-"""Kubernetes sets these taints for a node's condition, so they express no operator's choice."""
+from clusters.taints import deliberate_taints
 
 
 def depends_on_taints(pod_spec: Manifest) -> bool:
@@ -27,8 +25,7 @@ def excludes(pod_spec: Manifest, node: Manifest) -> bool:
         return True
     return any(
         not any(_tolerates(toleration, taint) for toleration in pod_spec.get("tolerations") or ())
-        for taint in (node.get("spec") or {}).get("taints") or ()
-        if taint["effect"] != "PreferNoSchedule" and not taint["key"].startswith(_CONDITION_TAINTS)
+        for taint in deliberate_taints(node)
     )
 
 

@@ -11,9 +11,9 @@ For imports, a change queues a key (``queue_keys``). ``plan_writer`` takes it an
    after its last export. ``signers`` hides what a refused key signed, and ``reused_addresses``
    the addresses of a stale cluster that another service has now.
 2. ``router`` runs the routing function on the ``route_inputs``, in which ``name_holders`` gives
-   each hostname to one cluster. ``policy_reader`` finds the policy, which ``known_policies``
-   remembers, and ``single_writers`` follows a database's primary, unless ``selector_check``
-   finds interchangeable pods.
+   each hostname to one cluster. ``policy_reader`` finds the policy, which ``known_policies`` and
+   ``held_lists`` remember, and ``single_writers`` follows a database's primary, unless
+   ``selector_check`` finds interchangeable pods.
    ``probe_source`` connects the router to the prober, and
    ``skipped_ports`` finds the ports that probes leave alone. ``probe_results``, ``node_index`` and
    ``changed_copies`` tell which services and clusters a change concerns.

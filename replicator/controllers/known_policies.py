@@ -38,8 +38,7 @@ class KnownPolicies:
         known = self._policies.get(key)
         if not annotations:
             if known is not None and known.uid == uid:
-                del self._policies[key]
-                self._saved = None
+                self.forget(key)
         elif known != (uid, annotations):
             self._policies.pop(key, None)
             self._policies[key] = KnownPolicy(uid, annotations)
@@ -47,13 +46,20 @@ class KnownPolicies:
             if len(self._policies) > MOST_POLICIES:
                 del self._policies[next(iter(self._policies))]
 
+    def forget(self, key: ServiceKey) -> None:
+        """Drop a service's entry, if it has one."""
+        if self._policies.pop(key, None):
+            self._saved = None
+
     def saved(self) -> Mapping[ServiceKey, KnownPolicy]:
         """Return what the next leader needs. It is the same object until something changes."""
         if self._saved is None:
             self._saved = dict(self._policies)
         return self._saved
 
-    def restore(self, policies: Mapping[ServiceKey, KnownPolicy], *, is_complete: bool) -> None:
+    def restore(
+        self, policies: Mapping[ServiceKey, KnownPolicy], *, is_complete: bool = False
+    ) -> None:
         """Add a previous leader's records."""
         self._policies = {**policies, **self._policies}
         self._saved = None

@@ -17,6 +17,7 @@ from clusters.policy import (
     read_policy,
     recorded_policy,
 )
+from replicator.controllers.held_lists import HeldLists
 from replicator.controllers.inventory import Inventory
 from replicator.controllers.service_view import ServiceView
 from replicator.routing.model import (
@@ -29,6 +30,7 @@ class PolicyReader:
 
     def __init__(self, inventory: Inventory) -> None:
         self._inventory = inventory
+        self.lists = HeldLists()
         self._policies: dict[tuple[ServiceKey, bool], tuple[str | None, ServicePolicy]] = {}
         """By service and whether it is global: the annotated object's UID and its policy."""
         self._without_object: dict[ServiceKey, ServicePolicy] = {}
@@ -79,14 +81,18 @@ class PolicyReader:
     ) -> Mapping[str, str]:
         """Return a ServiceImport's annotations, above those of the Service and ServiceExport."""
         own = {**self.lost_policy(view), **texts(manifest, "annotations")}
-        if not view.local.policy:
+        if not (inherited := dict(self._inherited(view))):
             return own
-        inherited = dict(view.local.policy)
         is_headless = output is Output.IMPORT and view.imported and view.imported.headless
         if is_headless and view.local.global_service is not None:
             # It is meant for the global Service, so the import must not advise removing it.
             inherited.pop(AFFINITY, None)
         return overlaid(inherited, own, self._is_member)
+
+    def _inherited(self, view: ServiceView) -> Mapping[str, str]:
+        """In a source directory, removing a manifest is how a user lifts its list."""
+        is_directory = self._inventory.settings.source_directory
+        return view.local.policy if is_directory else self.lists.inherited(view)
 
     def _only_inherits(self, view: ServiceView) -> bool:
         """Whether a ServiceImport has no routing annotation of its own."""
@@ -101,7 +107,8 @@ class PolicyReader:
     def has_policy(self, key: ServiceKey) -> bool:
         """Whether the last route of a service without an import followed a policy."""
         is_routed_by_one = (key, True) in self._policies or key in self._without_object
-        return is_routed_by_one or bool(self._inventory.policies.annotations(key))
+        remembered = self._inventory.policies.annotations(key) or self.lists.known.annotations(key)
+        return is_routed_by_one or bool(remembered)
 
     def pop_revealed(self) -> set[ServiceKey]:
         """Return the services whose policy is no longer hidden."""
@@ -131,6 +138,8 @@ class PolicyReader:
             self._without_object.pop(view.key, None)
         if self._inventory.settings.source_directory:
             self._note_source_policy(view)
+        else:
+            self.lists.review(view)
 
     def _note_source_policy(self, view: ServiceView) -> None:
         """Record the policy in a source directory's files, unless a damaged one may hide it."""
@@ -172,7 +181,7 @@ class PolicyReader:
             # Nothing records the policy, but the slices list no cluster that it forbids.
             listed = {part.cluster for part in view.slices if part.manifest.get("endpoints")}
             return replace(IMPORT_DEFAULT, failover=FailoverOrder(tuple(sorted(listed))))
-        annotations = overlaid(view.local.policy, annotations)
+        annotations = overlaid(self._inherited(view), annotations)
         policy, _ = read_policy(annotations, IMPORT_DEFAULT, known=self._is_member)
         if _routes_remotely_by_policy(view):
             self._without_object[view.key] = policy

@@ -165,7 +165,8 @@ class PathRow(TypedDict):
     unreachable cluster accepts probes again. ``serves`` are the services whose clients go to the
     cluster, other than as a last resort.
 
-    ``at_risk`` are the services whose clients go to this cluster and only to blocked ones.
+    ``at_risk`` are the services whose clients go to this cluster and only to blocked ones, or stay
+    here for a UDP port although their TCP ports answer only elsewhere.
     ``without_alternative`` are those that use it and could use no other cluster that works.
     ``drain_leaves`` is the worst case among those that a drain would leave too few endpoints.
     ``suspect`` means that all that can be probed there fail, but too few for a verdict on the

@@ -26,12 +26,15 @@ def cluster_route(evaluation: Evaluation, name: str) -> ClusterRoute:
     condition = evaluation.inputs.conditions.get(name, HEALTHY)
     weight = condition.weight
     state, reason = _state(evaluation, name)
-    if state is State.ACTIVE:
-        weight = weight or FULL_WEIGHT  # Weight 0 is used only as a last resort, and then in full.
+    # Weight 0 is used only as a last resort, and a cluster that serves alone has no share to lower.
+    if state is State.ACTIVE and (not weight or evaluation.active == {name}):
+        weight = FULL_WEIGHT
+    is_weighted_reserve = state is State.STANDBY and weight != FULL_WEIGHT
+    is_sole_fallback = is_weighted_reserve and _fallback_clusters(evaluation) == {name}
     return ClusterRoute(
         state=state,
         reason=reason,
-        endpoints=_routed(evaluation, name, weight),
+        endpoints=_routed(evaluation, name, FULL_WEIGHT if is_sole_fallback else weight),
         published=evaluation.published[name],
         weight=weight,
         fallback=sum(
@@ -43,6 +46,10 @@ def cluster_route(evaluation: Evaluation, name: str) -> ClusterRoute:
         addition=evaluation.additions.get(name),
         failing_ports=condition.probed.failing_ports,
     )
+
+
+def _fallback_clusters(evaluation: Evaluation) -> set[str]:
+    return {group.cluster for group in evaluation.fallback}
 
 
 def _state(evaluation: Evaluation, name: str) -> tuple[State, Reason]:

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import contextmanager
-from functools import partial
+from functools import cache, partial
 from random import Random
 from typing import NoReturn, Self
 
@@ -102,6 +102,8 @@ class ApiServer:
         """The failure policy in each namespace whose webhook for slices never answers."""
         self.broken_kinds = {}
         """Whether reading such a kind ``fails`` or ``hangs`` in a webhook, or ``is throttled``."""
+        self.cilium = ""
+        """The release of Cilium that API discovery and its DaemonSet show, such as ``1.20.6``."""
         self.events = []
         """The created Events, which are not in the store."""
         self.on_write = []
@@ -124,8 +126,8 @@ class ApiServer:
         return await asyncio.shield(self._handle(request)) or _connection_reset()
 
     async def _handle(self, request: _Request) -> _Response | None:
-        if request.path == "/apis":
-            return _Response(200, {"groups": []})
+        if document := _discovery(self.cilium).get(request.path):
+            return _Response(200, document)
         sent_at = self._clock.now
         kind, namespace, name, subresource = _parse(request.path)
         body = orjson.loads(request.data or b"{}")
@@ -250,6 +252,20 @@ async def open_clusters(
         session_class=MemorySession,
     )
     return cluster, cluster
+
+
+@cache
+def _discovery(cilium: str) -> dict[str, Manifest]:
+    """Return the documents, by path, from which an agent learns the release of Cilium."""
+    if not cilium:
+        return {"/apis": {"groups": []}}
+    containers = [{"name": "cilium-agent", "image": f"cilium:v{cilium}"}]
+    daemon_set = {"metadata": {}, "spec": {"template": {"spec": {"containers": containers}}}}
+    return {
+        "/apis": {"groups": [{"versions": [{"groupVersion": "cilium.io/v2"}]}]},
+        "/apis/cilium.io/v2": {"resources": [{"name": "ciliumnodes"}]},
+        "/apis/apps/v1/daemonsets": {"items": [daemon_set]},
+    }
 
 
 def _parse(path: str) -> tuple[str, str, str, str]:

@@ -85,7 +85,12 @@ def _added_fields(revision):
         yield "policies", {CART: document.KnownPolicy("uid", {"replicator.dev/failover": "west"})}
         yield "has_all_policies", True
         writer = document.SavedSuccession(document.WriterBasis.SELECTOR, "west", ("a",), ("b",))
+        if revision >= 13:
+            writer = writer._replace(stands_in_for="c")
         yield "writers", {document.Clients(CART, is_global=True): writer}
+    if revision >= 13:
+        held = document.KnownPolicy("service-uid", {"replicator.dev/failover": "north"})
+        yield "failover_lists", {CART: held}
 
 
 if __name__ == "__main__":

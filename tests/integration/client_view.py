@@ -22,6 +22,23 @@ async def on_api_servers(folder, capsys=None, names=("fjord", "west", "north")):
             yield agents
 
 
+def run_pods(agents, cluster, count, service="cart", **options):
+    """Deploy a service with this many pods, and return their addresses."""
+    agents.deploy(cluster, service, **options)
+    subnet = f"10.{agents.names.index(cluster) + 1}.{len(service)}"
+    endpoints = [
+        {
+            "addresses": [f"{subnet}.{number}"],
+            "conditions": {"ready": True},
+            "targetRef": {"kind": "Pod", "namespace": "shop", "name": f"{service}-{number}"},
+        }
+        for number in range(1, count + 1)
+    ]
+    store = agents.stores[cluster]
+    store.put(store.get("EndpointSlice", "shop", f"{service}-ipv4") | {"endpoints": endpoints})
+    return [endpoint["addresses"][0] for endpoint in endpoints]
+
+
 def cluster_at(agents, address):
     return agents.names[int(address.split(".")[1]) - 1]
 

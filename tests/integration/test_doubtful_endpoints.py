@@ -13,29 +13,13 @@ from tests.integration.client_view import (
     clusters_in_use,
     follow,
     on_api_servers,
+    run_pods,
 )
 
 NAMES = "fjord", "west", "north"
 WEST, NORTH = {"west"}, {"north"}
 ACTIVE_AND_PASSIVE = {"replicator.dev/failover": "west,north"}
 STALE = 70
-
-
-def run_pods(agents, cluster, count, service="cart", **options):
-    """Deploy a service with this many pods, and return their addresses."""
-    agents.deploy(cluster, service, **options)
-    subnet = f"10.{agents.names.index(cluster) + 1}.{len(service)}"
-    endpoints = [
-        {
-            "addresses": [f"{subnet}.{number}"],
-            "conditions": {"ready": True},
-            "targetRef": {"kind": "Pod", "namespace": "shop", "name": f"{service}-{number}"},
-        }
-        for number in range(1, count + 1)
-    ]
-    store = agents.stores[cluster]
-    store.put(store.get("EndpointSlice", "shop", f"{service}-ipv4") | {"endpoints": endpoints})
-    return [endpoint["addresses"][0] for endpoint in endpoints]
 
 
 @asynccontextmanager
@@ -99,6 +83,16 @@ async def test_an_import_leaves_a_cluster_that_joins_before_its_pods_are_routabl
         agents.dropped.update(run_pods(agents, "west", 2, annotations={}, export=True))
         await agents.clock.sleep(15)
         assert clusters_in_use(agents, imported=True) == {first}
+
+
+@in_virtual_time
+async def test_the_clients_of_a_single_local_pod_leave_an_unrouted_peer(tmp_path, capsys):
+    async with on_api_servers(tmp_path, capsys, NAMES[:2]) as agents:
+        run_pods(agents, "fjord", 1, annotations=GLOBAL | {"replicator.dev/affinity": "none"})
+        agents.dropped.update(run_pods(agents, "west", 1))
+        await agents.settle(20)
+        assert clusters_in_use(agents) == {"fjord"}
+        assert (await said(agents, "doctor"))[0] == 1
 
 
 @pytest.mark.parametrize(("west", "fault"), [(3, "refused"), (12, "dropped")])

@@ -204,3 +204,21 @@ async def test_export_empties_no_file_while_a_cluster_has_never_been_heard(tmp_p
         done = await agents.command("export", "envoy", "shop/pay/main", at="east")
         assert (done.status, done.out) == (3, "")
         assert "nothing has been heard from west" in done.err
+
+
+@in_virtual_time
+async def test_export_empties_the_file_of_a_known_service_beside_a_site_that_is_not_installed(
+    tmp_path, capsys
+):
+    async with AgentHarness(tmp_path, ("east", "west", "north"), capsys) as agents:
+        agents.deploy("west", "pay")
+        await agents.start("east")
+        await agents.start("west")
+        await agents.clock.sleep(40)
+        before = await agents.command("export", "envoy", "shop/pay/main", at="east")
+        assert before.document["resources"][0]["endpoints"]
+        agents.deploy("west", "pay", nodes=())
+        await agents.clock.sleep(5)
+        done = await agents.command("export", "envoy", "shop/pay/main", at="east")
+        assert done.status == 0, done.err
+        assert done.document["resources"][0]["endpoints"] == []

@@ -4,7 +4,7 @@ import pytest
 import yaml
 
 from replicator.transport.certificate_authority import issue_operator, save_pair
-from testbed.virtual.agent_harness import AgentHarness
+from testbed.virtual.agent_harness import AgentHarness, manifest
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import clusters_in_use, follow, on_api_servers
 from tests.integration.modes.history import service_of
@@ -149,3 +149,52 @@ async def test_a_directory_shares_nothing_even_while_the_services_file_is_damage
 
 def addresses_in(agents, cluster):
     return [address for address, pod in agents.clusters.pods.items() if pod.cluster == cluster]
+
+
+@pytest.mark.parametrize(
+    ("kind", "field", "value"),
+    [
+        ("Service", "annotations", "no"),
+        ("Service", "annotations", "Off"),
+        ("Service", "labels", "false"),
+        ("ServiceExport", "annotations", "false"),
+        ("EndpointSlice", "annotations", "false"),
+    ],
+)
+@in_virtual_time
+async def test_any_object_of_the_service_can_opt_out(tmp_path, capsys, kind, field, value):
+    async with on_api_servers(tmp_path, capsys) as agents:
+        agents.deploy("north", export=True)
+        await agents.settle()
+        assert clusters_in_use(agents, imported=True) == {"north"}
+        store = agents.stores["north"]
+        before = store.get(kind, "shop", "cart-ipv4" if kind == "EndpointSlice" else "cart")
+        entries = before["metadata"].get(field, {}) | {"replicator.dev/export": value}
+        store.put(before | {"metadata": before["metadata"] | {field: entries}})
+        await agents.clock.sleep(2)
+        assert not published_by(agents, "north")
+        assert 'set it to "true"' not in (await doctor(agents, "north"))[1]
+        store.put(before)
+        await agents.clock.sleep(2)
+        assert clusters_in_use(agents, imported=True) == {"north"}
+
+
+@in_virtual_time
+async def test_another_invalid_value_does_not_stop_a_global_service(tmp_path):
+    async with on_api_servers(tmp_path) as agents:
+        agents.deploy("north", annotations=PRIVATE | {"replicator.dev/export": "yes"})
+        await agents.settle()
+        assert published_by(agents, "north")
+
+
+@pytest.mark.parametrize("value", ['"false"', "false", "no"])
+@in_virtual_time
+async def test_a_slice_in_a_directory_can_opt_out(tmp_path, value):
+    async with AgentHarness(tmp_path, ("fjord", "west")) as agents:
+        annotated = f"metadata:\n  annotations: {{replicator.dev/export: {value}}}\n"
+        text = manifest("10.1.0.1").replace("metadata:\n", annotated)
+        (tmp_path / "fjord/source/cart-aa1.yaml").write_text(text)
+        await agents.settle()
+        assert not agents.written("west")
+        agents.export("fjord", "10.1.0.1")
+        await agents.wait_written("west", "fjord", "10.1.0.1")

@@ -1,5 +1,7 @@
 """An import follows the policy that the local Service or ServiceExport declares."""
 
+import shutil
+
 import pytest
 
 from testbed.virtual.virtual_loop import in_virtual_time
@@ -226,3 +228,97 @@ async def test_an_import_that_another_controller_serves_is_no_fault(tmp_path, ca
         await agents.settle(15)
         exit_status, text = await doctor(agents)
         assert (exit_status, "Another controller manages" in text) == (0, True), text
+
+
+@pytest.mark.parametrize(("on_service", "warns"), [({}, True), (ONLY_WEST, False)])
+@in_virtual_time
+async def test_a_list_on_only_the_export_of_a_global_service_warns(
+    tmp_path, capsys, on_service, warns
+):
+    async with on_api_servers(tmp_path, capsys) as agents:
+        export_remotely(agents)
+        on_global_service(agents, on_service)
+        put(agents, "ServiceExport", ONLY_WEST)
+        await agents.settle(15)
+        _, text = await doctor(agents)
+        assert ("does not restrict the clients of the global Service" in text) == warns
+
+
+def delete(agents):
+    for kind in ("ServiceExport", "Service"):
+        agents.stores["fjord"].remove(kind, "shop", "cart")
+
+
+async def has_lost_list(agents):
+    findings = str(await agents.document("doctor"))
+    return "annotation_lost" in findings and "still restricts" in findings
+
+
+@pytest.mark.parametrize("recreated", [False, True], ids=["deleted", "recreated"])
+@pytest.mark.parametrize(
+    "declare",
+    [on_service_of_clients, on_global_service, on_service_export, outside_source_namespaces],
+)
+@in_virtual_time
+async def test_the_list_outlives_its_object_and_the_leader_until_a_manifest_lifts_it(
+    tmp_path, capsys, declare, recreated
+):
+    async with on_api_servers(tmp_path, capsys) as agents:
+        export_remotely(agents)
+        declare(agents, ONLY_WEST)
+        await agents.settle(15)
+        seen = follow(agents, lambda: imported(agents))
+        delete(agents)
+        await agents.clock.sleep(2)
+        if recreated:
+            declare(agents, {})
+            await agents.clock.sleep(2)
+        assert await has_lost_list(agents)
+        await agents.kill("fjord")
+        shutil.rmtree(tmp_path / "fjord/state")
+        await agents.settle(15)
+        assert await has_lost_list(agents)
+        assert seen == [{"west"}]
+        declare(agents, {FAILOVER: "all"})
+        await agents.clock.sleep(2)
+        assert imported(agents) == {"west", "north"}
+        delete(agents)
+        await agents.clock.sleep(2)
+        assert imported(agents) == {"west", "north"}
+        assert not await has_lost_list(agents)
+
+
+@in_virtual_time
+async def test_a_list_that_was_deleted_while_no_agent_ran_holds_until_the_import_lifts_it(
+    tmp_path, capsys
+):
+    async with on_api_servers(tmp_path, capsys) as agents:
+        export_remotely(agents)
+        on_service_of_clients(agents, ONLY_WEST)
+        await agents.settle(15)
+        await agents.stop("fjord")
+        delete(agents)
+        await agents.settle(15)
+        assert imported(agents) == {"west"}
+        annotate_import(agents, {FAILOVER: "all"})
+        await agents.clock.sleep(2)
+        assert imported(agents) == {"west", "north"}
+        assert not await has_lost_list(agents)
+
+
+@in_virtual_time
+async def test_a_service_that_is_recreated_with_its_list_can_still_remove_it(tmp_path, capsys):
+    async with on_api_servers(tmp_path, capsys) as agents:
+        export_remotely(agents)
+        on_service_of_clients(agents, ONLY_WEST)
+        await agents.settle(15)
+        seen = follow(agents, lambda: imported(agents))
+        delete(agents)
+        await agents.clock.sleep(2)
+        on_service_of_clients(agents, ONLY_WEST)
+        await agents.clock.sleep(2)
+        assert (seen, await has_lost_list(agents)) == ([{"west"}], False)
+        await agents.stop("fjord")
+        on_service_of_clients(agents, {})
+        await agents.settle(15)
+        assert imported(agents) == {"west", "north"}

@@ -19,6 +19,9 @@ from tests.support.slow_cases import slow_after_first
 REMOTE = {"c1": 2, "c2": 2, "c3": 2}
 JOINED = ("c1", "c2", "c3")
 
+KEEP = {"policy": "keep"}
+"""Under this policy, only a cluster that never worked is set aside for its silence."""
+
 
 async def replace_leader(world):
     """Start a leader with an empty state directory; return every route that clients had."""
@@ -147,6 +150,7 @@ async def test_cluster_whose_agent_was_never_heard_stays_in_use_if_its_pods_answ
 @pytest.mark.parametrize("link", ["direct", "relayed"])
 @on_clusters(4, relays=True)
 async def test_heard_agent_that_goes_silent_moves_no_traffic_where_probes_are_blocked(world, link):
+    world.settings["stale"] = KEEP
     world.unprobed.add("c1")
     if link == "relayed":
         world.network.cut(HOME, "c1")
@@ -164,6 +168,7 @@ async def test_heard_agent_that_goes_silent_moves_no_traffic_where_probes_are_bl
 async def test_checkpoint_without_a_record_of_heard_agents_moves_no_traffic(
     world, monkeypatch, change
 ):
+    world.settings["stale"] = KEEP
     world.unprobed.add("c1")
     world.deploy("web", REMOTE, {"failover": "c1,*"})
     await world.begin()

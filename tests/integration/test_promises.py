@@ -139,6 +139,22 @@ async def test_changes_arrive_despite_a_lost_link_and_a_wrong_clock(agents, hour
 
 @pytest.mark.covers("PM15")
 @in_virtual_time
+async def test_an_unverified_region_that_goes_down_keeps_its_share_until_it_is_stale(
+    tmp_path, capsys
+):
+    async with AgentHarness(tmp_path, ("fjord", "mesa"), capsys, probes=True) as agents:
+        agents.deploy_everywhere("cart")
+        agents.faults.drop(lambda *_: True)
+        await agents.settle()
+        await agents.kill("fjord")
+        await asyncio.sleep(50)
+        assert len(ready(agents)) == 4
+        await asyncio.sleep(20)
+        assert ready(agents) == set()
+
+
+@pytest.mark.covers("PM15")
+@in_virtual_time
 async def test_an_unverified_region_keeps_its_share_unless_the_service_answers_elsewhere(
     tmp_path, capsys
 ):

@@ -224,6 +224,11 @@ async def test_a_guess_never_holds_a_stateless_service_back(tmp_path, event):
         ({"cnpg.io/instanceRole": "primary"}, {}, False),
         ({"role": "primary"}, {WRITER: "false"}, True),
         ({"app.kubernetes.io/component": "primary"}, {}, False),
+        ({"app.kubernetes.io/component": "primary"}, {WRITER: "false"}, True),
+        ({"isPrimary": "true"}, {}, False),
+        ({"mysql.percona.com/primary": "true"}, {}, False),
+        ({"app": "cart", "primary": "true"}, {}, True),
+        ({"example.com/primary": "true"}, {}, True),
     ],
 )
 @in_virtual_time
@@ -426,4 +431,33 @@ async def test_a_replica_that_was_unready_before_its_election_keeps_the_clients(
             await db.agents.clock.sleep(70)
         db.set("east", "ready")
         await db.agents.clock.sleep(70)
+        assert without_gaps(seen) == [EAST, WEST]
+
+
+@pytest.mark.parametrize("change_at", [30, 80])
+@in_virtual_time
+async def test_clients_return_from_a_ready_replica_under_a_new_leader(tmp_path, change_at):
+    async with database(tmp_path, west="ready") as (db, seen):
+        db.set("east", "unready")
+        await db.agents.clock.sleep(change_at)
+        await db.replace_leader()
+        await db.agents.clock.sleep(70)
+        assert db.in_use() == WEST
+        await db.replace_leader()
+        db.set("east", "ready")
+        await db.agents.clock.sleep(15)
+        assert without_gaps(seen) == [EAST, WEST, EAST]
+
+
+@in_virtual_time
+async def test_an_old_valkey_primary_that_returns_gets_no_writes(tmp_path):
+    async with on_api_servers(tmp_path, names=NAMES) as agents:
+        selector = {"app.kubernetes.io/name": "valkey", "isPrimary": "true"}
+        for cluster in NAMES:
+            agents.deploy(cluster, pod="ready" if cluster == "east" else None, selector=selector)
+        await agents.settle(15)
+        seen = follow(agents, lambda: clusters_in_use(agents))
+        for cluster, pod in [("east", None), ("west", "ready"), ("east", "ready")]:
+            agents.deploy(cluster, pod=pod, selector=selector)
+            await agents.clock.sleep(20)
         assert without_gaps(seen) == [EAST, WEST]

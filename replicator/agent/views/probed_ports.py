@@ -2,11 +2,12 @@
 
 from collections.abc import Mapping
 
-from clusters.model import ServiceKey
+from clusters.model import Endpoints, ServiceKey
 from replicator.controllers.probe_source import ReportingSource
 from replicator.controllers.router import Router
 from replicator.probing.groups import Group, ServicePort
 from replicator.probing.levels import MISSES
+from replicator.probing.ports import may_probe
 from replicator.probing.prober import Prober
 from replicator.routing.doubts import Doubts, Ports
 
@@ -32,6 +33,11 @@ class _ProbedPorts:
 
     def is_probed(self, cluster: str, key: ServiceKey) -> bool:
         return bool(self._groups(cluster, key))
+
+    def skips_tcp(self, cluster: str, key: ServiceKey) -> bool:
+        port_sets = Endpoints.of(self._source.probeable(cluster, key)).port_sets
+        ports = (port for ports in port_sets for port in ports or ())
+        return any(port.protocol == "TCP" and not may_probe(port) for port in ports)
 
     def closed(self, cluster: str, key: ServiceKey) -> Ports:
         return {

@@ -5,6 +5,14 @@ import pytest
 from replicator.companions.nodes import Nodes
 from tests.support.companion_harness import node
 
+CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+
+
+def server(number, taints, override=None):
+    manifest = node(f"n{number}", f"172.18.0.{number}", override=override)
+    manifest["metadata"]["labels"] = {CONTROL_PLANE: ""}
+    return manifest | {"spec": {"taints": taints}}
+
 
 def put(nodes, numbers, *, annotated):
     for number in numbers:
@@ -75,10 +83,24 @@ def test_a_stored_rule_ends_if_most_nodes_use_their_own_address(annotated, is_pu
 def test_the_control_plane_does_not_outvote_annotated_workers(control_plane, workers):
     nodes = Nodes(external=False)
     for number in range(21, 21 + control_plane):
-        manifest = node(f"n{number}", f"172.18.0.{number}")
-        manifest["metadata"]["labels"] = {"node-role.kubernetes.io/control-plane": ""}
-        nodes.update(f"n{number}", manifest)
+        nodes.update(f"n{number}", server(number, [{"key": CONTROL_PLANE, "effect": "NoSchedule"}]))
     put(nodes, range(1, workers + 1), annotated=True)
     nodes.begin(None, was_publishing=True)
     put(nodes, [11], annotated=False)
     assert 11 not in published(nodes)
+
+
+@pytest.mark.parametrize(
+    "taints",
+    [
+        [],
+        [{"key": CONTROL_PLANE, "effect": "PreferNoSchedule"}],
+        [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}],
+    ],
+)
+def test_one_annotated_server_does_not_outvote_five_that_run_pods(taints):
+    nodes = Nodes(external=False)
+    for number in range(1, 7):
+        nodes.update(f"n{number}", server(number, taints, "100.64.0.1" if number == 1 else None))
+    nodes.begin(None, was_publishing=False)
+    assert published(nodes) == set(range(1, 7))

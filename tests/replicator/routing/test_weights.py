@@ -83,10 +83,10 @@ def test_last_resort_prefers_zero_weight_to_a_drain_and_excludes_a_drain_with_la
     assert ready(steer(view, none)) == set()
 
 
-def test_drained_cluster_keeps_its_weight_as_a_last_resort() -> None:
+def test_a_cluster_that_serves_alone_ignores_its_weight_even_as_a_last_resort() -> None:
     view = {"fjord": [Endpoint("10.20.1.4", None), Endpoint("10.20.1.5", None)]}
     weighed = steer(view, {"fjord": Traffic(weight=50)})
-    assert len(ready(weighed)) == 1
+    assert len(ready(weighed)) == 2
     assert steer(view, {"fjord": Traffic(drained=True, weight=50)}) == weighed
 
 
