@@ -346,7 +346,8 @@ class Metrics(Registry):
             "checkpoint_failing", "1 if the checkpoint cannot be read or written."
         )
         self.nodes_not_covered = self._gauge(
-            "nodes_not_covered", "Nodes without a working node agent, if node agents are enabled."
+            "nodes_not_covered",
+            "Nodes without a working node agent, except those on an unsupported data plane.",
         )
 
         # Certificates

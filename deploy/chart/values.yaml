@@ -21,7 +21,8 @@ healthServices: false
 
 nodeAgent:
   # -- Run a node agent on each selected node, which closes open connections that routing has moved away
-  # from. It runs as root on the host's network with NET_ADMIN and NET_RAW.
+  # from. It runs as root on the host's network with NET_ADMIN and NET_RAW. The values from
+  # `replicator init` set this to `true`. It has no effect unless `config.target.mode` is `mcs`.
   enabled: false
   # -- Create a ValidatingAdmissionPolicy that keeps the agent's service account from changing the
   # node agents' pods. Disable this if you may not create such policies.

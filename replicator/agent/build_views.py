@@ -136,7 +136,7 @@ def build_views(  # noqa: PLR0913 - one argument per collaborator
             families,
         ),
         drains=DrainViews(imports, replica.decisions, families, failover.prober),
-        census=NoCensus(source_directory=config.source.kind == "directory")
+        census=NoCensus(local.imports.router, source_directory=config.source.kind == "directory")
         if connections is None
         else connections.census,
         operations=Operations(

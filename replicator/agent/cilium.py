@@ -55,13 +55,12 @@ class CiliumCheck:
     async def run(self, api_resources: _Discovery, daemon_sets: _DaemonSets | None = None) -> None:
         """Poll until cancelled. Without ``daemon_sets``, Cilium's release is unknown."""
         inventory = self._inventory
-        inventory.has_cilium = None
+        inventory.has_cilium = inventory.has_cilium or None
         while not inventory.listed:  # Listing would overwrite the result.
             await self._clock.sleep(_RETRY_SECONDS)
         while True:
             try:
-                # A finding is final, because a starting API server can omit CRDs.
-                self._note(found=await _has_cilium(api_resources) or bool(inventory.has_cilium))
+                self._note(found=await _has_cilium(api_resources))
                 self._is_safe = not inventory.has_cilium or await self._is_fixed(daemon_sets)
             except ClusterError as error:
                 self._error = error.message
@@ -76,7 +75,8 @@ class CiliumCheck:
     def _note(self, *, found: bool) -> None:
         """Record the result, which decides on fallback endpoints under a Local traffic policy."""
         inventory = self._inventory
-        if found == inventory.has_cilium:
+        # A finding is final, because a starting API server can omit CRDs.
+        if inventory.has_cilium or found == inventory.has_cilium:
             return
         inventory.has_cilium = found
         written = set[ServiceKey]().union(*inventory.written_clusters().values())

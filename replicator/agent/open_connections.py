@@ -32,7 +32,7 @@ class OpenConnections:
         self._coverage = Coverage()
         self.census = Census(router, self._dispatcher, nodes, self._coverage, clock)
         self._survey = Survey(probes, self._dispatcher, nodes, clock)
-        metrics.nodes_not_covered.set_function(lambda: len(self._coverage.uncovered))
+        metrics.nodes_not_covered.set_function(lambda: self._coverage.faulty)
 
     async def run(self, restored: Callable[[], Awaitable[None]]) -> None:
         """Run until cancelled, once the previous leader's verdicts are ``restored``."""

@@ -11,6 +11,7 @@ import click
 
 from clusters.runtime.problem import Problem
 from replicator.api.views import Selection
+from replicator.cli import left_behind
 from replicator.cli.all_agents import query_all
 from replicator.console.cluster_checks import check_addresses, check_cluster
 from replicator.console.crashing_agents import crashing_agents, explaining_crashes
@@ -142,6 +143,16 @@ def _check_setup(
         yield Finding("setup_unchecked", not_checked(policies), policies.unchecked_cure)
 
 
+def _connections_left_behind(
+    agent: str, statuses: Reports, notices: Mapping[Finding, list[str]]
+) -> dict[Finding, list[str]]:
+    """Ask the clusters that have not already said that their open connections stay."""
+    noted = [seen for notice, seen in notices.items() if notice.code == left_behind.STAYING]
+    clusters = sorted(set(answered(statuses)).difference(*noted))
+    rows = left_behind.on_kubernetes(left_behind.find(agent, clusters))
+    return {notice: [name] for name, notice in left_behind.notices(rows)}
+
+
 def _show_unchecked(policies: PolicyReport) -> None:
     """Name the clusters without credentials. One that has policies suggests that all do."""
     if policies.unchecked == NEEDS_CONTEXT:
@@ -180,6 +191,7 @@ def doctor(ctx: click.Context, agent: str, output: Format) -> None:
         setup = _check_setup(context, namespace, agent, statuses, policies)
         findings |= dict.fromkeys(setup, local)
     notices = notices_in(statuses) | dict.fromkeys(policies.notices() if policies else (), local)
+    notices |= _connections_left_behind(agent, statuses, notices)
     entries = entries_of(statuses, findings, time.time_ns())
     if output not in PEOPLE:
         document: DoctorResult = {

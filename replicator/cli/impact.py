@@ -10,6 +10,7 @@ import click
 
 from replicator.api.client import nonsense
 from replicator.api.schema.impact import OUTAGE, WhatIf
+from replicator.cli import left_behind
 from replicator.cli.all_agents import ask_each
 from replicator.cli.cluster_names import recognizing_zones
 from replicator.cli.impact_members import (
@@ -208,6 +209,8 @@ def report(ctx: click.Context, agent: str, what: WhatIf, output: Format) -> None
     client = connect(agent)
     with suggesting_services(client, what.service), recognizing_zones(client, what.cluster):
         prediction = predict(agent, what)
+    checked = prediction["checked"]
+    prediction["left_behind"] = left_behind.find(agent, checked, what.cluster, what.service)
     policies = check_moves(ctx, agent, prediction["items"])
     if output in PEOPLE:
         _print(prediction, output)
@@ -330,6 +333,8 @@ def _print_doubts(prediction: ImpactResult) -> None:
     lost_names = lost_name_notes(losing_names(prediction), cluster)
     for note in (*lost_names, *majority_notes(prediction["items"])):
         say(f"Warning: {note}.")
+    for _, notice in left_behind.notices(prediction.get("left_behind", [])):
+        say(f"Warning: {notice.message}; {notice.cure}.")
     for note in (*_probe_notes(prediction["items"]), *_family_notes(prediction["items"])):
         say(note)
     if manual := ", ".join(prediction["no_automatic_failover"]):

@@ -54,6 +54,11 @@ _FIRST_OPERATOR_PORT = 7480
 _LAST_PORT = 65535
 _UNREADABLE = (OSError, ValueError, AttributeError, KeyError, TypeError)
 _CLUSTER_FILES = ("agent.yaml", "ca.crt", "tls.crt", "tls.key")
+_NODE_AGENTS = b"""\
+# One privileged pod on each node makes open connections follow the route.
+nodeAgent:
+  enabled: true
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +131,8 @@ def lay_out(
     now: datetime,
     trust_domain: str | None = None,
     advertise: Advertise | None = None,
+    *,
+    node_agents: bool = True,
 ) -> InitResult:
     """Create the missing files of a clusterset. The trust domain defaults to its name.
 
@@ -151,6 +158,7 @@ def lay_out(
         others = [other for key, other in sorted(members.items()) if key != name]
         values = values_yaml(clusterset, authority, name, others, advertise).encode()
         if name not in kept:
+            values += _NODE_AGENTS if node_agents else b""
             _make_cluster(folder / name, clusterset, authority, members[name], others, now, values)
             result.created.append(name)
         elif not exists(path := folder / name / "values.yaml"):  # release 0.1 wrote none
@@ -442,12 +450,20 @@ def _print_mode(folder: Path, result: InitResult) -> None:
     "internal or external addresses. Choose nodes if pods cannot reach the other "
     "clusters' pods. Defaults to the mode of the existing clusters, or pods.",
 )
+@click.option(
+    "--no-node-agents",
+    is_flag=True,
+    help="Leave the privileged node agents out of the new clusters' Helm values. Only new "
+    "connections then follow a failover.",
+)
 def init(
+    *,
     folder: Path,
     clusterset: str,
     cluster: tuple[str, ...],
     trust_domain: str | None,
     advertise: Advertise | None,
+    no_node_agents: bool,
 ) -> None:
     """Generate a CA, and each cluster's certificate, configuration and Helm values.
 
@@ -455,4 +471,7 @@ def init(
     """
     wanted = [parse_member(text) for text in cluster]
     now = datetime.now(UTC)
-    _print_result(folder, lay_out(folder, clusterset, wanted, now, trust_domain, advertise))
+    result = lay_out(
+        folder, clusterset, wanted, now, trust_domain, advertise, node_agents=not no_node_agents
+    )
+    _print_result(folder, result)

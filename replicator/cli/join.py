@@ -13,6 +13,7 @@ import click
 
 from replicator.cli.advertising import compare_clusters
 from replicator.cli.join_check import TLS_SECRET, JoinCheck, Target
+from replicator.cli.join_node_agents import PRIVILEGED, NodeAgentAdmission
 from replicator.console.cluster_access import NAMESPACE, OPERATOR_SECRET, kubectl
 from replicator.console.options import PATH
 from replicator.console.output import say, show_note, warn
@@ -81,6 +82,9 @@ def join(*, folder: Path, context: tuple[str, ...], namespace: str, operator: bo
     Warns if a certificate is out of date, or if addresses that one cluster advertises overlap with
     those of another.
 
+    If a cluster's values enable node agents, a new namespace is labelled to allow their privileged
+    pods. An existing one is left as it is, with a warning if the cluster would refuse them.
+
     Running agents need no restart, because a new cluster connects to them.
     """
     wanted = [text.partition("=") for text in context]
@@ -100,8 +104,15 @@ def join(*, folder: Path, context: tuple[str, ...], namespace: str, operator: bo
         show_note(f"warning: {warning}")
     for target, manifest in zip(targets, manifests, strict=True):
         checks.before_write(target)
+        node_agents = NodeAgentAdmission(
+            kubectl, target, folder / target.cluster / "values.yaml", namespace
+        )
         _store(target.context, manifest, secrets, namespace)
         say(f"{target.cluster}: stored the certificate in Secret {namespace}/{TLS_SECRET}")
+        if node_agents.label_new_namespace():
+            say(f"{target.cluster}: labelled the new namespace {PRIVILEGED} for the node agents")
+        if refusal := node_agents.refusal():
+            show_note(f"warning: {refusal}")
     say("for a first install, add your image and peerService values to:")
     for cluster, named in targets:
         values = shlex.quote(str(folder / cluster / "values.yaml"))

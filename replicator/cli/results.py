@@ -6,7 +6,7 @@ this module only for type checking, which keeps their start-up short.
 
 from typing import NotRequired, TypedDict
 
-from replicator.api.schema.connections import OpenConnections, Uncounted
+from replicator.api.schema.connections import FormerRoute, OpenConnections, Uncounted
 from replicator.api.schema.decisions import TakenDecision
 from replicator.api.schema.explain import Explanation
 from replicator.api.schema.explain_probe import ProbeReport
@@ -31,6 +31,22 @@ class CountedConnections(TypedDict):
     source_directory: NotRequired[bool]
     counts_direct: NotRequired[bool]
     excluded_nodes: NotRequired[ServiceSample]
+    former_routes: NotRequired[list[FormerRoute]]
+
+
+class LeftBehind(TypedDict):
+    """Open connections of the clients in one cluster, to a cluster that their route has left.
+
+    If nothing counts them, ``connections`` is null, and some may remain from before ``until``.
+    ``stay`` says why they stay open, and is null if node agents will close them.
+    """
+
+    service: str
+    clients_in: str
+    cluster: str
+    connections: int | None
+    until: str | None
+    stay: str | None
 
 
 class ImpactItem(ImpactRow):
@@ -61,6 +77,7 @@ class ImpactResult(Coverage, PolicyKeys):
     unmoved: list[Unmoved]
     checked: list[str]
     no_automatic_failover: list[str]
+    left_behind: NotRequired[list[LeftBehind]]
 
 
 class WaitKeys(TypedDict, total=False):

@@ -13,6 +13,7 @@ from clusters.runtime.fairness import names_in_turns
 from replicator.api.schema.connections import ConnectionCount, OpenConnections, Uncounted
 from replicator.connections.coverage import Coverage
 from replicator.connections.dispatcher import Dispatcher
+from replicator.connections.former_routes import former_routes
 from replicator.connections.nodes import EXCLUDED, NO_TOKEN
 from replicator.connections.tally import Group, Tally
 from replicator.controllers.router import Router
@@ -73,7 +74,8 @@ class NoCensus:
 
     has_node_agents = False
 
-    def __init__(self, *, source_directory: bool = False) -> None:
+    def __init__(self, router: Router | None = None, *, source_directory: bool = False) -> None:
+        self._router = router
         self._source_directory = source_directory
 
     def count(self, cluster: str, service: str, within: float | None) -> ConnectionCount:  # noqa: ARG002 - the interface
@@ -83,6 +85,7 @@ class NoCensus:
             "items": [],
             "uncounted": [],
             "source_directory": self._source_directory,
+            "former_routes": former_routes(self._router, cluster, service) if self._router else [],
         }
 
 
@@ -101,6 +104,8 @@ class Census:
         self._clock = clock
         self._wanted = asyncio.Event()
         self._latest: _Count | None = None
+        self._uncounted: set[str] | None = None
+        """The nodes that may have connections which began before this leader's first route."""
 
     def count(self, cluster: str, service: str, within: float | None) -> ConnectionCount:
         """Return the latest count, and start another if it began over ``within`` seconds ago.
@@ -111,17 +116,17 @@ class Census:
         age = None if latest is None else self._clock.monotonic() - latest.began
         if within is not None and (age is None or age > within):
             self._wanted.set()
-        if latest is None:
-            return {"node_agents": True, "age_seconds": None, "items": [], "uncounted": []}
-        counted = ConnectionCount(
-            node_agents=True,
-            age_seconds=age,
-            items=_rows(latest.groups, cluster, service),
-            uncounted=list(latest.uncounted),
-            counts_direct=True,
-        )
-        if latest.excluded:
-            counted["excluded_nodes"] = _sample(latest.excluded)
+        counted = ConnectionCount(node_agents=True, age_seconds=age, items=[], uncounted=[])
+        if latest is not None:
+            counted["items"] = _rows(latest.groups, cluster, service)
+            counted["uncounted"] = list(latest.uncounted)
+            counted["counts_direct"] = True
+            if latest.excluded:
+                counted["excluded_nodes"] = _sample(latest.excluded)
+        # A complete count says more than the history does.
+        is_complete = latest is not None and not latest.uncounted and not latest.excluded
+        if not is_complete and (former := former_routes(self._router, cluster, service)):
+            counted["former_routes"] = former
         return counted
 
     async def run(self) -> None:
@@ -150,7 +155,7 @@ class Census:
         """Ask every node agent once, with a count if one is wanted."""
         counting = self._wanted.is_set()
         began = self._clock.monotonic()
-        tally = Tally(self._router, self._dispatcher.why_open)
+        tally = Tally(self._router, self._dispatcher)
         reports = dict[str, Report]()
         for number, key in enumerate(list(self._router.services()) if counting else (), 1):
             tally.attempt(key, partial(tally.include, key), "counting connections")
@@ -176,6 +181,7 @@ class Census:
             self._dispatcher.spare(self._nodes.agents)
             self._coverage.update(reports, silent, began)
             self._dispatcher.nodes = self._coverage.nodes
+            self._await_first_count(reports.keys(), silent.keys(), was_counted=counting)
             if NO_TOKEN in silent.values():
                 self._dispatcher.rewrite()
         await count.add(tally)
@@ -183,9 +189,20 @@ class Census:
             self._latest = count
             self._wanted.clear()  # A client that needs a later count asks again.
 
+    def _await_first_count(
+        self, reporting: Collection[str], silent: Collection[str], *, was_counted: bool
+    ) -> None:
+        """Count once on each node that this leader found, to close what nobody saw begin."""
+        if self._uncounted is None:
+            self._uncounted = {*reporting, *silent}
+        if was_counted:
+            self._uncounted.difference_update(reporting)
+        elif not self._uncounted.isdisjoint(reporting):
+            self._wanted.set()
+
 
 def _rows(groups: Mapping[Group, int], cluster: str, service: str) -> list[OpenConnections]:
-    totals = Counter[tuple[str, str, str, bool]]()
+    totals = Counter[tuple[str, str, str, bool, bool]]()
     for group, connections in groups.items():
         name = str(group.service)
         stay = group.stay
@@ -193,12 +210,17 @@ def _rows(groups: Mapping[Group, int], cluster: str, service: str) -> list[OpenC
             stay = stay and f"shared with {name}: {stay}"
             name = service
         if cluster in {"", group.cluster} and service in {"", name}:
-            totals[name, group.cluster, stay, group.awaited] += connections
+            totals[name, group.cluster, stay, group.awaited, group.is_left] += connections
     return [
         OpenConnections(
-            service=name, cluster=to or None, connections=number, stay=stay or None, awaited=awaited
+            service=name,
+            cluster=to or None,
+            connections=number,
+            stay=stay or None,
+            awaited=awaited,
+            left=is_left,
         )
-        for (name, to, stay, awaited), number in sorted(totals.items())
+        for (name, to, stay, awaited, is_left), number in sorted(totals.items())
     ]
 
 

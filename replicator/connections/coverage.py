@@ -7,6 +7,7 @@ from typing import NamedTuple
 from clusters.runtime.problem import Problem
 from replicator.node_agent.data_plane import BYPASS, BYPASS_CURE
 from replicator.node_agent.report import Report
+from replicator.node_agent.system import CAN_BYPASS
 from replicator.units import listed, plural
 
 _UNCOVERED_SECONDS = 8.0
@@ -63,6 +64,11 @@ class Coverage:
     def has_doubts(self) -> bool:
         """Whether the last round found anything that the next one may confirm or clear."""
         return bool(self._silent_since or self._kept_since or self._failure)
+
+    @property
+    def faulty(self) -> int:
+        """The number of uncovered nodes, except those whose data plane no node agent supports."""
+        return sum(CAN_BYPASS not in reason for reason in self.uncovered.values())
 
     def failed(self, reason: str) -> None:
         """Record that the node agents could not be asked."""

@@ -17,13 +17,16 @@ from clusters.runtime.clock import Clock, give_way
 from clusters.runtime.problem import Problem
 from clusters.runtime.work_queue import WorkQueue
 from replicator.checkpoint.keeper import Store
-from replicator.connections.ledger import ORDER_NS, Ledger, Timers, Weights
+from replicator.connections.activity import Activity
+from replicator.connections.delays import ORDER_NS
+from replicator.connections.ledger import Ledger, Timers, Weights
 from replicator.connections.reweighting import Weight
 from replicator.controllers.router import Router
 from replicator.node_agent import connects, orders
 from replicator.node_agent.flows import Socket
 from replicator.node_agent.orders import Document, Order
 from replicator.node_agent.report import TOKEN_KEY
+from replicator.routing.model import Inputs, Output, Route
 
 TIMERS_KEY = "timers-1.json.gz"
 """The entry with the running delays, which only the next leader reads."""
@@ -80,7 +83,9 @@ class Dispatcher:
         self.nodes = 0
         """The number of node agents, which the census sets and the next write passes on."""
         self._agents = frozenset[str]()
+        self._activity = Activity()
         router.subscribe_to_outputs(self._note)
+        router.on_route = self._note_route
 
     @property
     def has_new_orders(self) -> bool:
@@ -112,6 +117,16 @@ class Dispatcher:
             return ""
         return self._ledger.why_open(keys, address, self._clock.wall_ns(), is_direct=is_direct)
 
+    def observe(self, key: ServiceKey, address: str) -> None:
+        """See :meth:`Ledger.observe`."""
+        if self._ledger is not None:
+            self._ledger.observe(key, address)
+            self._changed.add(key)
+
+    def _note_route(self, output: Output, inputs: Inputs, route: Route) -> None:
+        if self._activity.note(output, inputs, route):
+            self._changed.add(route.key)
+
     def _note(self, keys: Collection[ServiceKey]) -> None:
         self._changed.update(keys)
 
@@ -134,13 +149,11 @@ class Dispatcher:
                     previous = orders.decode(entries)
                     self.nodes = self.nodes or previous.nodes
                     self._agents = self._agents or previous.agents
-                self._ledger = Ledger(self._router, _timers_of(entries), _weights_of(entries))
+                stored = _timers_of(entries), _weights_of(entries)
+                self._ledger = Ledger(self._router, self._activity, *stored)
                 self._note(self._router.services())
-            changed = self._take_changed(self._ledger)
-            for number, key in enumerate(sorted(changed), 1):
-                self._review(self._ledger, key)
-                if number % _BATCH == 0:
-                    await give_way()
+            await self._review_all(self._ledger, self._take_changed(self._ledger))
+            await self._review_all(self._ledger, self._ledger.objectors(self._clock.wall_ns()))
             await self._write(self._ledger)
         except ClusterError as error:
             if self._failing is None:
@@ -160,6 +173,12 @@ class Dispatcher:
         if abs(step_ns) >= _JUMP_NS and self._ledger is not None:
             self._ledger.shift(step_ns)
 
+    async def _review_all(self, ledger: Ledger, keys: Collection[ServiceKey]) -> None:
+        for number, key in enumerate(sorted(keys), 1):
+            self._review(ledger, key)
+            if number % _BATCH == 0:
+                await give_way()
+
     def _review(self, ledger: Ledger, key: ServiceKey) -> None:
         retry = partial(self._review, ledger, key)
         with self._router.defects.guard("closing connections", key, retry) as guard:
@@ -178,6 +197,11 @@ class Dispatcher:
         """
         now = self._clock.monotonic()
         self._resting = {key: until for key, until in self._resting.items() if now < until}
+        self._changed.update(ledger.finished(self._clock.wall_ns()))
+        # A service that is gone has no further route that could end its quiet.
+        quiet = self._changed & self._activity.quiet & self._router.summaries.keys()
+        ledger.skip(quiet)
+        self._changed -= quiet
         changed = self._changed - self._resting.keys()
         due = {key for key in changed if key in ledger}
         unwritten = self._queue.awaiting_failover(changed - due)

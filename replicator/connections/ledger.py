@@ -1,14 +1,15 @@
 """Tracks since when each backend could be closed, and derives the orders that are due."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
 
 from clusters.model import Frontend, ServiceKey
 from clusters.runtime.defects import Guard
 from clusters.runtime.fairness import in_turns
 from clusters.slices.observed import recorded_addresses
 from replicator.connections import direct, reweighting
+from replicator.connections.activity import Activity, is_plain
 from replicator.connections.backends import Decided, decide, offered_addresses, outlets
+from replicator.connections.delays import ORDER_NS, Delays, name_of
 from replicator.connections.moves import Moves
 from replicator.connections.reweighting import Weight
 from replicator.controllers.probe_source import ProbeSource
@@ -17,98 +18,46 @@ from replicator.controllers.service_view import ServiceView
 from replicator.node_agent.flows import Socket
 from replicator.node_agent.orders import Order, Target
 from replicator.probing.ports import probed_numbers
-from replicator.routing.closing import Backend, Closing, Stay
+from replicator.routing.closing import Closing, Stay
 
-ORDER_NS = 300 * 10**9
-"""A planned order lasts this long, for node agents that restart and for a kube-proxy that lags.
-
-An outage order lasts as long as its verdict, because a connection that survives can die later.
-"""
 Timers = dict[str, dict[str, int]]
 """By ``NAMESPACE/SERVICE`` and backend: since when its connections could be closed (Unix ns)."""
 Weights = dict[str, dict[str, dict[str, Weight]]]
 """By service, the name of its global or derived Service, and cluster."""
 _EXPIRED = "their closing ended before a node agent carried it out"
 _DISPLACED = "other pods took the endpoint's place under an unchanged weight"
-_UNUSED = "the route has never used the endpoint"
+UNUSED = "the route has never used the endpoint"
 _SUSPENDED = "an internal error prevents their closing; see `replicator doctor`"
 _NOT_MOVED = "no traffic was moved away from the endpoint"
-NEEDS_NO_ORDER = frozenset({_UNUSED, _NOT_MOVED})
+NEEDS_NO_ORDER = frozenset({UNUSED, _NOT_MOVED})
 """The results of :meth:`Ledger.why_open` for an endpoint that has no clients to move."""
-
-
-@dataclass(slots=True)
-class _State:
-    """A Service that has backends to close."""
-
-    used: set[Backend]
-    """The backends that may have connections. A pod that starts on standby has none."""
-    moves: Moves
-    displaced: set[str] = field(default_factory=set)
-    """The addresses that get no planned order; see :mod:`.reweighting`."""
-    unused: set[str] = field(default_factory=set)
-    """The addresses that get no planned order because they are not :attr:`used`."""
-    since: dict[Backend, int] = field(default_factory=dict)
-    orders: list[tuple[int, Order]] = field(default_factory=list)
-    """Each with the time at which it is due. Other services may object to its direct addresses."""
-    timers: dict[str, int] = field(default_factory=dict)
-    """The part of :attr:`since` that has a delay, by the backend's name."""
-
-    def closes(self, backend: Backend, verdict: Closing | Stay) -> bool:
-        """Whether a backend gets an order. In an outage, even a fallback may have connections."""
-        if isinstance(verdict, Stay):
-            return False
-        return verdict.outage or (backend in self.used and backend.address not in self.displaced)
-
-    def start_delays(self, closings: Decided, restored: Mapping[str, int], wall_ns: int) -> None:
-        """Update :attr:`since`. ``restored`` has the previous leader's :attr:`timers`."""
-        before = self.since
-        self.since = {}
-        for backend, (cluster, verdict) in closings.items():
-            if isinstance(verdict, Stay) or not self.closes(backend, verdict):
-                continue
-            since = before.get(backend, wall_ns)
-            if restored and _name(backend) in restored:
-                since = min(restored[_name(backend)], wall_ns)
-                self.moves.restore(backend.address, cluster)
-            elif not verdict.outage and self.moves.begins_now(backend.address, cluster):
-                since = wall_ns
-            self.since[backend] = since
-
-    def shift(self, step_ns: int) -> None:
-        """Follow a jump of the wall clock."""
-
-        def shifted(order: Order) -> Order:
-            target = order.target._replace(since_ns=order.target.since_ns + step_ns)
-            return order._replace(target=target)
-
-        self.since = {backend: since + step_ns for backend, since in self.since.items()}
-        self.timers = {name: since + step_ns for name, since in self.timers.items()}
-        self.orders = [(due + step_ns, shifted(order)) for due, order in self.orders]
-
-    def note_begun_closings(self, wall_ns: int) -> None:
-        """Let :attr:`moves` expire with the planned orders that have become due."""
-        for due, order in self.orders:
-            if due <= wall_ns and not order.target.outage:
-                self.moves.closing_began(order.addresses, due + ORDER_NS)
 
 
 class Ledger:
     """The closings of one cluster."""
 
-    def __init__(self, router: Router, restored: Timers, weights: Weights | None) -> None:
+    def __init__(
+        self, router: Router, activity: Activity, restored: Timers, weights: Weights | None
+    ) -> None:
         """Continue from the previous leader's :meth:`timers` and :attr:`weights` (None if lost)."""
         self._router = router
         self._probes = ProbeSource(router)
         self._restored = restored
         self._restored_weights = weights or {}
         self._weights_lost = set(router.services() if weights is None else ())
-        self._states: dict[ServiceKey, dict[str, _State]] = {}
+        self._states: dict[ServiceKey, dict[str, Delays]] = {}
         self._moves: dict[ServiceKey, dict[str, Moves]] = {}
         self._kept: dict[ServiceKey, direct.Sockets] = {}
         """The remote backends whose connections each service keeps open."""
         self._unreviewed = set(router.services())
         """Any of these services may need a direct connection that another one would close."""
+        self._activity = activity
+        self._skipped: set[ServiceKey] = set()
+        """The services that have changed while they were quiet, since their last review."""
+        self._observed: dict[ServiceKey, set[str]] = {}
+        """The addresses to which a count has found connections through the Service."""
+        self._ends: dict[ServiceKey, int] = {}
+        """When the last order ends, of each service that will then be quiet."""
         self._suspended: set[ServiceKey] = set()
         self._last_due: tuple[list[Order], list[Order]] | None = None
         """The due orders before and after :meth:`_with_direct`, until the next review."""
@@ -124,6 +73,25 @@ class Ledger:
         """The number of services that have backends to close."""
         return len(self._states)
 
+    def skip(self, keys: Collection[ServiceKey]) -> None:
+        """Put off the review of quiet services, whose endpoints matter only to others' orders."""
+        self._skipped.update(keys)
+
+    def observe(self, key: ServiceKey, address: str) -> None:
+        """Note a connection that no route explains: kube-proxy may have used a fallback."""
+        self._observed.setdefault(key, set()).add(address)
+        self._activity.quiet.discard(key)
+
+    def finished(self, wall_ns: int) -> list[ServiceKey]:
+        """Return the services that a review would now find quiet."""
+        return [key for key, end in self._ends.items() if end <= wall_ns]
+
+    def objectors(self, wall_ns: int) -> Collection[ServiceKey]:
+        """Return the skipped services if a direct order is due, because they may object to it."""
+        if self._skipped and any(order.direct for order in self._due_orders(wall_ns)):
+            return set(self._skipped)
+        return ()
+
     def review(self, key: ServiceKey, wall_ns: int) -> int:
         """Decide again for one service, from its route and slices; return its backend count."""
         view = self._router.read(key)
@@ -131,46 +99,66 @@ class Ledger:
         outputs = list(outlets(view, self._router.outputs(view)))
         previews = {outlet.service: self._router.preview(view, outlet.output) for outlet in outputs}
         self._follow_weights(key, previews)
+        routes = {outlet.output: previews[outlet.service].route for outlet in outputs}
+        active = self._activity.take(key, routes)
+        observed = self._observed.pop(key, set())
         kept: dict[int, set[str]] = {}
         for state in before.values():
             state.note_begun_closings(wall_ns)
         known = self._moves.pop(key, {})
         size = 0
         for output, service, frontends in outputs:
+            preview = previews[service]
             restored = self._restored.pop(f"{key.namespace}/{service}", {})
-            decided = decide(view, output, previews[service])
+            decided = decide(view, output, preview)
             size += len(decided)
             moves = known.get(service) or Moves()
-            moves.follow(decided, previews[service].inputs, wall_ns)
-            if decided or previews[service].inputs.only_cluster:
+            # No review may have seen the pods of a cluster while it was in use.
+            left = active.get(output, set()).difference(preview.route.active)
+            moves.add_used(observed | _addresses_in(left, decided))
+            moves.follow(decided, preview, wall_ns)
+            if decided or preview.inputs.only_cluster:
                 self._moves.setdefault(key, {})[service] = moves
             weights = self.weights.get(str(key), {}).get(service, {})
-            displaced = reweighting.displaced(weights, previews[service].route)
+            displaced = reweighting.displaced(weights, preview.route)
             for address, port in _kept(decided, displaced, view.cluster):
                 kept.setdefault(port, set()).add(address)
-            if (inputs := previews[service].inputs).only_cluster:
-                offered = offered_addresses(view, output, previews[service])
+            if (inputs := preview.inputs).only_cluster:
+                offered = offered_addresses(view, output, preview)
                 decided |= moves.writers.unlisted(decided, offered, inputs, wall_ns, ORDER_NS)
-            closings = {
-                b: decision for b, decision in decided.items() if isinstance(decision[1], Closing)
-            }
-            if not closings:
-                continue
-            state = before.get(service) or _State(set(decided), moves)
-            self._states.setdefault(key, {})[service] = state
-            state.used &= decided.keys()
-            state.used.update(b for b, (_, verdict) in decided.items() if verdict is Stay.IN_USE)
+            state = before.get(service) or Delays(moves)
             state.displaced = displaced
-            state.unused = {backend.address for backend in closings.keys() - state.used}
-            state.start_delays(closings, restored, wall_ns)
-            self._order(view, service, state, closings, frontends, wall_ns)
-        if kept != self._kept.pop(key, {}) or before or key in self or key in self._unreviewed:
+            if closings := _advance(state, decided, preview, restored, wall_ns):
+                self._states.setdefault(key, {})[service] = state
+                self._order(view, service, state, closings, frontends, wall_ns)
+        was_awaited = key in self._unreviewed or key in self._skipped
+        self._note_quiet(key, previews.values(), wall_ns)
+        if kept != self._kept.pop(key, {}) or before or key in self or was_awaited:
             self._last_due = None
         if kept:
             self._kept[key] = kept
         self._unreviewed.discard(key)
         self._suspended.discard(key)
         return size
+
+    def _forget_quiet(self, key: ServiceKey) -> None:
+        self._skipped.discard(key)
+        self._activity.quiet.discard(key)
+        self._ends.pop(key, None)
+
+    def _note_quiet(self, key: ServiceKey, previews: Collection[Preview], wall_ns: int) -> None:
+        """Record that a service is quiet, or when its orders will have ended."""
+        self._forget_quiet(key)
+        if not previews or not all(is_plain(preview.inputs) for preview in previews):
+            return
+        states = self._states.get(key, {}).values()
+        moves = self._moves.get(key, {}).values()
+        end = max((due + ORDER_NS for state in states for due, _ in state.orders), default=0)
+        if end > wall_ns:
+            self._ends[key] = end
+        elif not end and not any(evidence.has_pending for evidence in moves):
+            self._states.pop(key, None)
+            self._activity.quiet.add(key)
 
     def shift(self, step_ns: int) -> None:
         """Follow a jump of the wall clock, so that each delay and order keeps its length."""
@@ -180,11 +168,13 @@ class Ledger:
         for outputs in self._moves.values():
             for moves in outputs.values():
                 moves.shift(step_ns)
+        self._ends = {key: end + step_ns for key, end in self._ends.items()}
         self._last_due = None
 
     def suspend(self, key: ServiceKey) -> None:
         """Keep all connections of a service that meets a bug, until its next review."""
         self._states.pop(key, None)
+        self._forget_quiet(key)
         self._suspended.add(key)
         self._last_due = None
         kept = set[str]().union(*self._kept.pop(key, {}).values())
@@ -227,7 +217,7 @@ class Ledger:
         self,
         view: ServiceView,
         service: str,
-        state: _State,
+        state: Delays,
         closings: Decided,
         frontends: tuple[Frontend, ...],
         wall_ns: int,
@@ -259,7 +249,7 @@ class Ledger:
                 groups.setdefault((target, closing.after), set()).add(backend.address)
                 # The next leader takes a timer as evidence that traffic has moved.
                 if closing.after and state.moves.has_left(backend.address, cluster):
-                    state.timers[_name(backend)] = since
+                    state.timers[name_of(backend)] = since
         former = {order.target: due for due, order in state.orders}
         state.orders = []
         for (target, after), addresses in groups.items():
@@ -276,7 +266,7 @@ class Ledger:
             if own or order.direct:
                 state.orders.append((due, order))
 
-    def _direct(self, target: Target, addresses: set[str], state: _State) -> frozenset[str]:
+    def _direct(self, target: Target, addresses: set[str], state: Delays) -> frozenset[str]:
         """Return the addresses whose direct connections one output has a reason to close."""
         if target.protocol != "TCP" or target.cluster == self._router.local_cluster:
             return frozenset()
@@ -288,21 +278,24 @@ class Ledger:
 
     def due(self, wall_ns: int) -> list[Order]:
         """Return the orders that node agents should have now, the widest outages first."""
-        due_orders = [
+        due_orders = self._due_orders(wall_ns)
+        if self._last_due is None or self._last_due[0] != due_orders:
+            self._last_due = due_orders, _ranked(self._with_direct(due_orders, wall_ns))
+        return self._last_due[1]
+
+    def _due_orders(self, wall_ns: int) -> list[Order]:
+        return [
             order
             for states in self._states.values()
             for state in states.values()
             for due, order in state.orders
             if due <= wall_ns and not _has_ended(order, due, wall_ns)
         ]
-        if self._last_due is None or self._last_due[0] != due_orders:
-            self._last_due = due_orders, _ranked(self._with_direct(due_orders, wall_ns))
-        return self._last_due[1]
 
     def _with_direct(self, orders: list[Order], wall_ns: int) -> Iterator[Order]:
         """Keep the direct addresses on which all services agree, and leave out empty orders."""
         closable = {}
-        if orders and not self._unreviewed:
+        if orders and not self._unreviewed and not self._skipped:
             by_output = (
                 [
                     (due, Order(order.target, (), order.direct))
@@ -345,7 +338,8 @@ class Ledger:
             backend.address == address for state in states for backend in state.since
         ):
             return _NOT_MOVED
-        return _UNUSED if any(address in state.unused for state in states) else ""
+        is_unused = any(address in state.unused for state in states)
+        return UNUSED if is_unused or self._activity.quiet.issuperset(keys) else ""
 
     def timers(self, wall_ns: int) -> Timers:
         """Return the delays of the orders that have not ended, for the next leader."""
@@ -355,6 +349,27 @@ class Ledger:
             for service, state in states.items()
             if state.timers and any(wall_ns < due + ORDER_NS for due, _ in state.orders)
         }
+
+
+def _addresses_in(clusters: Collection[str], decided: Decided) -> set[str]:
+    return {backend.address for backend, (cluster, _) in decided.items() if cluster in clusters}
+
+
+def _advance(
+    state: Delays, decided: Decided, preview: Preview, restored: Mapping[str, int], wall_ns: int
+) -> Decided:
+    """Start and end the delays of an output, and return the backends that may be closed."""
+    closings = {
+        backend: decision
+        for backend, decision in decided.items()
+        if isinstance(decision[1], Closing)
+    }
+    if closings:
+        state.note_use(decided, preview, restored)
+        state.unused = {backend.address for backend in closings.keys() - state.used}
+        state.start(closings, restored, wall_ns)
+        state.await_more_pods(decided, preview, wall_ns)
+    return closings
 
 
 def _kept(decided: Decided, displaced: set[str], local: str) -> Iterator[Socket]:
@@ -381,7 +396,3 @@ def _urgency(order: Order) -> tuple[bool, bool]:
 
 def _has_ended(order: Order, due: int, wall_ns: int) -> bool:
     return not order.target.outage and wall_ns >= due + ORDER_NS
-
-
-def _name(backend: Backend) -> str:
-    return " ".join(map(str, backend.socket))

@@ -1,14 +1,15 @@
 """Attributes the connections that nodes report to services and clusters."""
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from clusters.model import Endpoint, ServiceKey
 from replicator.connections.backends import decide, outlets
 from replicator.connections.direct import ANY_PORT
-from replicator.connections.ledger import NEEDS_NO_ORDER
+from replicator.connections.dispatcher import Dispatcher
+from replicator.connections.ledger import NEEDS_NO_ORDER, UNUSED
 from replicator.controllers.router import Router
 from replicator.node_agent.flows import Socket
 from replicator.node_agent.report import CLIENTS_RETURN, Report
@@ -24,14 +25,6 @@ _OTHER_ADDRESS = "they came through an external IP or another Service"
 _RETURNED = "their clients returned after every closing"
 
 
-class WhyOpen(Protocol):
-    """See :meth:`~replicator.connections.ledger.Ledger.why_open`."""
-
-    def __call__(
-        self, keys: Collection[ServiceKey], address: str, *, is_direct: bool = False
-    ) -> str: ...
-
-
 class Group(NamedTuple):
     """Connections to one cluster that stay open, or are closed, for the same reason."""
 
@@ -42,6 +35,8 @@ class Group(NamedTuple):
     sharing: frozenset[ServiceKey] = frozenset()
     """The other services that list the endpoint, and to which a direct connection may belong."""
     awaited: bool = True
+    is_left: bool = False
+    """The route sends no new connections to that cluster."""
 
 
 class _Listed(NamedTuple):
@@ -74,14 +69,15 @@ class _Decided(NamedTuple):
     """By cluster: the hostnames that stay in DNS."""
     writer: str
     """The cluster of the service's single writer; empty if it has none."""
+    active: tuple[str, ...]
 
 
 class Tally:
     """One count of a cluster's open connections."""
 
-    def __init__(self, router: Router, why_open: WhyOpen) -> None:
+    def __init__(self, router: Router, dispatcher: Dispatcher) -> None:
         self._router = router
-        self._why_open = why_open
+        self._dispatcher = dispatcher
         self._owners: dict[Socket, tuple[ServiceKey, Output]] = {}
         self._listed: dict[str, list[_Listed]] = {}
         self._decided: dict[tuple[ServiceKey, Output], _Decided] = {}
@@ -152,12 +148,17 @@ class Tally:
                 yield group, number
 
     def _group_of_owned(self, key: ServiceKey, output: Output, backend: Socket) -> Group:
-        backends = self._decide(key, output).backends
-        if backend not in backends:
+        decided = self._decide(key, output)
+        if backend not in decided.backends:
             return Group(key, "", _REMOVED)
-        cluster, verdict = backends[backend]
-        stay = verdict.value if isinstance(verdict, Stay) else self._why_open((key,), backend[0])
-        return Group(key, cluster, stay)
+        cluster, verdict = decided.backends[backend]
+        address, _ = backend
+        if isinstance(verdict, Stay):
+            stay = verdict.value
+        elif (stay := self._dispatcher.why_open((key,), address)) == UNUSED:
+            self._dispatcher.observe(key, address)
+            stay = ""
+        return Group(key, cluster, stay, is_left=cluster not in decided.active)
 
     def _group_of_unowned(self, backend: Socket, stay: str) -> Group | None:
         address, port = backend
@@ -168,7 +169,8 @@ class Tally:
         is_local = first.cluster == self._router.local_cluster
 
         def group(listing: _Listed, why: str, *, awaited: bool = True) -> Group:
-            return Group(listing.key, listing.cluster, why, keys - {listing.key}, awaited)
+            is_left = awaited and not any(map(self._is_active, with_port))
+            return Group(listing.key, listing.cluster, why, keys - {listing.key}, awaited, is_left)
 
         if not with_port:
             is_unrelated = is_local or any(listing.is_node for listing in with_address)
@@ -190,11 +192,14 @@ class Tally:
             closed |= verdict is not None
         if is_local or not closed:
             return group(first, _LOCAL if is_local else _UNLISTED_PORT)
-        why = stay or self._why_open(keys, address, is_direct=True)
+        why = stay or self._dispatcher.why_open(keys, address, is_direct=True)
         is_replica = any(
             decided.writer not in {"", listing.cluster} for listing, decided in decisions
         )
         return group(first, why, awaited=not (is_replica and why in NEEDS_NO_ORDER))
+
+    def _is_active(self, listing: _Listed) -> bool:
+        return listing.cluster in self._decide(listing.key, listing.output).active
 
     def _decide(self, key: ServiceKey, output: Output) -> _Decided:
         if (key, output) not in self._decided:
@@ -210,5 +215,6 @@ class Tally:
                 for name in preview.inputs.members
                 if not preview.inputs.conditions.get(name, HEALTHY).removes_members
             }
-            self._decided[key, output] = _Decided(backends, members, preview.inputs.only_cluster)
+            writer = preview.inputs.only_cluster
+            self._decided[key, output] = _Decided(backends, members, writer, preview.route.active)
         return self._decided[key, output]

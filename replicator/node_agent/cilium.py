@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from replicator.node_agent import legacy_iptables, system
 from replicator.node_agent.kube_proxy import Sync
-from replicator.node_agent.system import HostError
+from replicator.node_agent.system import CAN_BYPASS, HostError
 
 _INTERFACE = "cilium_host"
 _TABLE = "nat"
@@ -41,7 +41,7 @@ async def check() -> None:
         if legacy_iptables.has_comment(version, _TABLE, _COMMENT):
             return
     message = f"the interface {_INTERFACE} belongs to Cilium, which does not masquerade with "
-    message += "iptables here, so connections can bypass netfilter"
+    message += f"iptables here, so {CAN_BYPASS} netfilter"
     cure = "turn off Cilium's bpf.masquerade, or give clients keepalives and a maximum connection "
     cure += "age; if Cilium was removed, delete its interface"
     raise HostError(message, cure=cure)

@@ -20,14 +20,13 @@ from ipaddress import ip_address
 from replicator.node_agent import cilium, legacy_iptables, netlink, system
 from replicator.node_agent.flows import Socket, family
 from replicator.node_agent.kube_proxy import KubeProxy
-from replicator.node_agent.system import HostError
+from replicator.node_agent.system import CAN_BYPASS, HostError
 
-BYPASS = "connections can bypass kube-proxy's iptables or nftables rules"
-"""Ends every obstacle that another data plane causes."""
+BYPASS = f"{CAN_BYPASS} kube-proxy's iptables or nftables rules"
 BYPASS_CURE = (
     "node agents need Cilium, or kube-proxy in iptables or nftables mode; on another data plane, "
-    "give clients keepalives and a maximum connection age, and if that one was removed, delete its "
-    "interface"
+    "set nodeAgent.enabled to false and give clients keepalives and a maximum connection age, and "
+    "if that one was removed, delete its interface"
 )
 _OTHER_PROXIES = {
     "kube-ipvs0": "kube-proxy's IPVS mode",
@@ -101,6 +100,8 @@ class DataPlane:
             self._healthy_at = now
         elif self._healthy_at is None or now - self._healthy_at > _RESTART_SECONDS:
             message = f"kube-proxy is not healthy at {self._proxy.health_url}"
+            if self._healthy_at is None and not await self._has_kube_proxy():
+                message += f", and has no rules, so {BYPASS}"
             cure = "check kube-proxy and its healthzBindAddress; without it, use client keepalives"
             raise HostError(message, cure=cure)
 

@@ -23,6 +23,8 @@ _ANY_ROUTE = {
     socket.AF_INET6: ("::", "fe80::7483"),
 }
 """A source and a destination that the kernel routes to whichever interface is given."""
+CAN_BYPASS = "connections can bypass"
+"""Is part of every obstacle that an unsupported data plane causes, and of no other."""
 
 
 class HostError(ReplicatorError):

@@ -3,9 +3,12 @@
 A route only steers new connections. The connections to an endpoint that it turned off are closed:
 
 - at once if a verdict of unreachability covers it, and the connections themselves are silent;
-- after the service's delay, or else the drain's, if a drain, a weight or the policy turned it off;
+- after the service's delay, or else the drain's, if a drain, a weight or the policy turned it off,
+  or its pod is not ready;
+- without such a delay, after ``DEFAULT_DELAY`` if the route has left its whole cluster by itself.
+  Those connections would not exist, or not work, without routing;
 - at once if the service's single writer has moved to another cluster;
-- otherwise never if its cluster is stale, or marked it as not ready or terminating;
+- otherwise never if its cluster is stale, or the pod is terminating or an unready member;
 - never for packet loss, or while Kubernetes itself lists the endpoint.
 
 Nothing is closed unless another usable endpoint serves the same port and address family. A last
@@ -22,8 +25,11 @@ from clusters.model import Endpoint, Fallback, Port
 from replicator.routing.model import HEALTHY, ClusterRoute, Condition, Inputs, Reason, Route, State
 from replicator.routing.ranks import Rank, rank_of
 
-_PLANNED = frozenset({Reason.DRAINED, Reason.ZERO_WEIGHT, Reason.NOT_NEEDED, Reason.NOT_LISTED})
-"""Why an operator or the policy leaves out a healthy cluster."""
+DEFAULT_DELAY = 30.0
+"""Seconds for the connections that no operator moved: a pod's default grace period."""
+_UNATTENDED = frozenset({Reason.NOT_NEEDED, Reason.NOT_LISTED, Reason.NO_READY_ENDPOINTS})
+"""Why a route leaves out a cluster without a fault of the path or an operator's decision."""
+_DOUBTS = frozenset({Reason.PACKET_LOSS, Reason.NEVER_ANSWERED, Reason.STALE})
 
 
 class Backend(NamedTuple):
@@ -119,34 +125,59 @@ def verdicts(inputs: Inputs, route: Route, usable: set[Backend]) -> Verdicts:
         if endpoint.ready
         for backend in backends_of(endpoint)
     }
-    risky = route.summary.still_listed or any(
-        condition.probed.doubted or condition.probed.lossy
-        for name, condition in inputs.conditions.items()
-        if name in route.active
-    )
+    risky = _risky_purposes(inputs, route)
     by_cluster: Verdicts = {}
     for name, part in route.clusters.items():
         decided = by_cluster[name] = {}
         condition = inputs.conditions.get(name, HEALTHY)
         for routed, published in zip(part.endpoints, part.published, strict=True):
-            rule = _rule(inputs, condition, part, published, risky=risky)
-            is_demoted = part.reason is Reason.NOT_WRITER and not published.ready
-            is_listed = condition.always_listed and not is_demoted
-            may_switch = _may_switch_family(inputs, part, published, rule)
+            planned = _planned_rule(inputs, route, name, published)
+            is_listed = condition.always_listed and _is_proxied(part, published)
             is_lost = is_lost_member(inputs, route, name, published)
             for backend in backends_of(routed):
+                is_risky = risky is None or backend.purpose in risky
+                allowed = Stay.NO_ALTERNATIVE if is_risky and type(planned) is Closing else planned
+                rule = _rule(inputs, condition, part, published, allowed)
                 if is_lost and backend.port.protocol == "TCP":
                     decided[backend] = rule
                     continue
                 if backend.socket in in_use or is_listed:
                     decided[backend] = Stay.IN_USE
                     continue
+                may_switch = _may_switch_family(inputs, part, published, rule)
                 other_family_serves = may_switch and backend.purpose[:2] in served_ports
                 if backend.purpose in served or other_family_serves:
                     decided[backend] = _for_protocol(rule, backend, routed)
                 else:
                     decided[backend] = Stay.NO_ALTERNATIVE
     return by_cluster
+
+
+def _risky_purposes(inputs: Inputs, route: Route) -> set[tuple[str, str, bool]] | None:
+    """Return the ports on which a reconnecting client could fail; None for all.
+
+    Many Services declare a port on which nothing listens, which says nothing about the others.
+    """
+    if route.summary.still_listed:
+        return None
+    purposes = set[tuple[str, str, bool]]()
+    for name in route.active:
+        probed = inputs.probed(name)
+        if probed.lossy or (probed.doubted and not probed.failing_ports):
+            return None
+        if probed.failing_ports:
+            purposes.update(
+                backend.purpose
+                for endpoint in route.clusters[name].endpoints
+                for backend in backends_of(endpoint)
+                if (endpoint.family, backend.port.port) in probed.failing_ports
+            )
+    return purposes
+
+
+def _is_proxied(part: ClusterRoute, published: Endpoint) -> bool:
+    """Whether a Service proxy may still use a local pod that Kubernetes lists."""
+    return published.ready or (published.terminating and part.reason is not Reason.NOT_WRITER)
 
 
 def is_lost_member(inputs: Inputs, route: Route, cluster: str, endpoint: Endpoint) -> bool:
@@ -169,15 +200,19 @@ def _may_switch_family(
 
 
 def _rule(
-    inputs: Inputs, condition: Condition, part: ClusterRoute, published: Endpoint, *, risky: bool
+    inputs: Inputs,
+    condition: Condition,
+    part: ClusterRoute,
+    published: Endpoint,
+    planned: Closing | Stay,
 ) -> Closing | Stay:
     """Decide whether and when to close TCP connections to an endpoint that gets no new ones.
 
-    ``risky`` means that a client could reconnect to an endpoint that fails probes or loses packets.
+    ``planned`` is the decision that applies if the endpoint is reachable.
     """
     if inputs.policy.keeps_connections:
         return Stay.EXEMPT
-    rule = _ordinary_rule(inputs, condition, part, published, risky=risky)
+    rule = _ordinary_rule(condition, published, planned)
     if part.reason is not Reason.NOT_WRITER:
         return rule
     # Connections that work must end too: a stock Redis client would keep a read-only one for ever.
@@ -187,15 +222,12 @@ def _rule(
 
 
 def _ordinary_rule(
-    inputs: Inputs, condition: Condition, part: ClusterRoute, published: Endpoint, *, risky: bool
+    condition: Condition, published: Endpoint, planned: Closing | Stay
 ) -> Closing | Stay:
     if condition.probed.unreachable or published.zone in condition.probed.unreachable_zones:
         return Closing(
             0.0, outage=True, narrow=condition.probed.responsive or condition.probed.lossy
         )
-    planned = _planned_rule(inputs, condition, part, published)
-    if risky and isinstance(planned, Closing):
-        planned = Stay.NO_ALTERNATIVE
     if not (
         condition.probed.service_unreachable
         or published.node in condition.probed.unreachable_nodes
@@ -211,19 +243,42 @@ def _ordinary_rule(
 
 
 def _planned_rule(
-    inputs: Inputs, condition: Condition, part: ClusterRoute, published: Endpoint
+    inputs: Inputs, route: Route, cluster: str, published: Endpoint
 ) -> Closing | Stay:
+    part = route.clusters[cluster]
+    condition = inputs.conditions.get(cluster, HEALTHY)
     if condition.stale:
         return Stay.STALE
-    if published.terminating or not published.ready:
+    is_member = cluster in inputs.members and published.hostname is not None
+    if published.terminating or (is_member and not published.ready):
         return Stay.NOT_READY
-    planned = part.state is State.ACTIVE or part.reason in _PLANNED
-    if not condition.drained and not planned:
+    is_unattended = _is_left_unattended(route, cluster)
+    is_decided = condition.drained or part.reason is Reason.ZERO_WEIGHT
+    if not (is_unattended or is_decided or part.state is State.ACTIVE):
         return Stay.STALE if condition.outdated else Stay.UNCERTAIN
-    after = inputs.policy.close_after
-    if after is None and condition.drained:
-        after = condition.close_after
-    return Stay.NO_DELAY if after is None else Closing(after)
+    if (after := declared_delay(inputs, cluster)) is not None:
+        return Closing(after)
+    if is_unattended and not is_member:
+        return Closing(DEFAULT_DELAY)
+    return Stay.NO_DELAY if published.ready else Stay.NOT_READY
+
+
+def declared_delay(inputs: Inputs, cluster: str) -> float | None:
+    """Return the closing delay that the service has, or else the drain of this cluster."""
+    if inputs.policy.close_after is not None:
+        return inputs.policy.close_after
+    condition = inputs.conditions.get(cluster, HEALTHY)
+    return condition.close_after if condition.drained else None
+
+
+def _is_left_unattended(route: Route, cluster: str) -> bool:
+    """Whether a route leaves out a whole cluster, and neither for a decision nor for a fault."""
+    part = route.clusters[cluster]
+    if part.state is State.ACTIVE:
+        return False
+    # A doubt is no cause if the policy would not need the cluster anyway.
+    is_not_needed = part.reason in _DOUBTS and cluster not in route.summary.causes
+    return is_not_needed or part.reason in _UNATTENDED
 
 
 def _for_protocol(rule: Closing | Stay, backend: Backend, routed: Endpoint) -> Closing | Stay:

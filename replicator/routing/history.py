@@ -107,6 +107,8 @@ class ServiceHistory:
     """The current verdicts, by cluster."""
     current: dict[Output, tuple[Change, Summary]] = field(default_factory=dict)
     """The latest change of each output, and the route that it led to."""
+    left: dict[tuple[Output, str], int] = field(default_factory=dict)
+    """When each output last used each cluster that it has left. Its clients may still be there."""
 
 
 class RouteHistory:
@@ -152,6 +154,9 @@ class RouteHistory:
         change = Change(now_ns, message, output, new.outcome, has_fault(new), previous is None)
         history.current[output] = change, new
         history.routes.add(change)
+        history.left |= {(output, name): now_ns for name in old.active}
+        for name in new.active:
+            history.left.pop((output, name), None)
         self._queue(Transition(route.key, output, now_ns, message, previous, new))
 
     def note_removal(self, key: ServiceKey, outputs: Iterable[Output]) -> None:

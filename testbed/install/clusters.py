@@ -137,7 +137,8 @@ class Cluster:
     def install(self, *options: str, source: Path = ROOT, values: Path | None = None) -> None:
         """Install or upgrade the chart of ``source``.
 
-        ``values`` replaces both the values of ``init`` and ``helm_options``.
+        ``values`` replaces both the values of ``init`` and ``helm_options``. Node agents are off
+        unless an option enables them, because the tests share the machine's two cores with them.
         """
         self.helm(
             *("upgrade", "--install", "replicator", str(source / "deploy" / "chart")),
@@ -148,6 +149,7 @@ class Cluster:
             ),
             f"--set=image.repository={IMAGE}",
             f"--set=peerService.type=NodePort,peerService.nodePort={PORT}",
+            "--set=nodeAgent.enabled=false",
             *options,
         )
 

@@ -163,7 +163,7 @@ def _init(clusters: Sequence[Cluster], mesh: Path, options: Sequence[str], sourc
 
 
 def _install(cluster: Cluster, source: Path) -> Cluster:
-    cluster.kubectl("label", "namespace", NAMESPACE, RESTRICTED)
+    cluster.kubectl("label", "--overwrite", "namespace", NAMESPACE, RESTRICTED)
     began = time.monotonic()
     cluster.install(source=source)
     return replace(cluster, installed_in=time.monotonic() - began)

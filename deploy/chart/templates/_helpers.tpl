@@ -122,3 +122,12 @@ annotations:
   linkerd.io/inject: disabled
   consul.hashicorp.com/connect-inject: "false"
 {{- end }}
+
+{{/*
+`replicator init` enables node agents before the mode is chosen. In the other modes, such as the
+shadow mode of a migration, the agent writes no routes for which they could close connections.
+*/}}
+{{- define "crdt-replicator.hasNodeAgents" -}}
+{{- $writesRoutes := and (eq .Values.config.source.kind "kubernetes") (eq (.Values.config.target.mode | default "mcs") "mcs") }}
+{{- if and (.Values.nodeAgent).enabled $writesRoutes }}true{{ end }}
+{{- end }}

@@ -6,7 +6,7 @@ agent's account, and always permits the pods that run as that account.
 {{- $version := "admissionregistration.k8s.io/v1" }}
 {{- $served := or (not (include "crdt-replicator.knowsCluster" .)) (.Capabilities.APIVersions.Has (printf "%s/ValidatingAdmissionPolicy" $version)) }}
 {{- $nodeAgent := .Values.nodeAgent | default dict }}
-{{- if and $served $nodeAgent.enabled .Values.config.lease.enabled (ne (toString $nodeAgent.admissionPolicy) "false") }}
+{{- if and $served (include "crdt-replicator.hasNodeAgents" .) .Values.config.lease.enabled (ne (toString $nodeAgent.admissionPolicy) "false") }}
 {{- $account := include "crdt-replicator.name" . }}
 {{- $name := printf "%s.own-pods" (include "crdt-replicator.clusterwide" .) }}
 apiVersion: {{ $version }}

@@ -65,7 +65,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: REPLICATOR_LEASE_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            {{- if (.Values.nodeAgent).enabled }}
+            {{- if include "crdt-replicator.hasNodeAgents" . }}
             - {name: REPLICATOR_TARGET_NODE_AGENTS, value: {{ $name }}-connections}
             {{- end }}
             - {name: TMPDIR, value: /var/lib/replicator}

@@ -127,7 +127,7 @@ spec:
             matchLabels: {{- include "crdt-replicator.labels" $ | nindent 14 }}
       ports: [{protocol: TCP, port: 7481}, {protocol: TCP, port: 7443}]
     {{- end }}
-    {{- if ($.Values.nodeAgent).enabled }}
+    {{- if include "crdt-replicator.hasNodeAgents" $ }}
     # The leader asks the node agents, which have their nodes' addresses.
     - ports: [{protocol: TCP, port: {{ $.Values.nodeAgent.port | default 7483 | int }}}]
     {{- end }}

@@ -1,7 +1,4 @@
-{{- if (.Values.nodeAgent).enabled }}
-{{- if or (ne .Values.config.source.kind "kubernetes") (ne (.Values.config.target.mode | default "mcs") "mcs") }}
-{{- fail "nodeAgent.enabled needs config.source.kind kubernetes and config.target.mode mcs" }}
-{{- end }}
+{{- if include "crdt-replicator.hasNodeAgents" . }}
 {{- $base := include "crdt-replicator.name" . }}
 {{- $name := printf "%s-node-agent" $base }}
 {{- $wide := printf "%s.node-agent" (include "crdt-replicator.clusterwide" .) }}

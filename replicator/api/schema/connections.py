@@ -11,7 +11,8 @@ class OpenConnections(TypedDict):
     ``cluster`` is null if no cluster lists the endpoint. ``stay`` says why the connections stay
     open, and is null if node agents close them after their delay. ``awaited`` is false for those
     that no drain ends or waits for: to members of a database, directly to a single writer's
-    replicas, and to ports that no service lists.
+    replicas, and to ports that no service lists. ``left`` means that the route has left that
+    cluster.
     """
 
     service: str
@@ -19,6 +20,15 @@ class OpenConnections(TypedDict):
     connections: int
     stay: str | None
     awaited: NotRequired[bool]
+    left: NotRequired[bool]
+
+
+class FormerRoute(TypedDict):
+    """A cluster that a service's route has left. ``until`` is in Unix nanoseconds."""
+
+    service: str
+    cluster: str
+    until: str
 
 
 class Uncounted(TypedDict):
@@ -35,6 +45,7 @@ class ConnectionCount(TypedDict):
     ``age_seconds`` is the time since the count began; null if there is none. ``excluded_nodes`` is
     present if the DaemonSet leaves out nodes on purpose. Their connections are not counted.
     ``counts_direct`` is always true: the count includes the connections that bypass kube-proxy.
+    ``former_routes`` are the latest of the places where uncounted connections may remain.
     """
 
     node_agents: bool
@@ -45,3 +56,4 @@ class ConnectionCount(TypedDict):
     """The agent reads a directory, so it cannot have node agents."""
     counts_direct: NotRequired[bool]
     excluded_nodes: NotRequired[ServiceSample]
+    former_routes: NotRequired[list[FormerRoute]]

@@ -67,9 +67,59 @@ def test_an_invalid_delay_is_reported_and_closes_nothing(text):
     assert west(condition_with(drained=True, close_after=5), text) is Stay.EXEMPT
 
 
-def test_a_failback_closes_only_with_the_annotation():
-    assert west(default=GLOBAL_DEFAULT) is Stay.NO_DELAY
-    assert west(None, "30s", default=GLOBAL_DEFAULT) == Closing(30)
+def test_a_failback_closes_after_30_seconds_unless_the_annotation_says_otherwise():
+    assert west(default=GLOBAL_DEFAULT) == Closing(30)
+    assert west(None, "5m", default=GLOBAL_DEFAULT) == Closing(300)
+    assert west(None, "never", default=GLOBAL_DEFAULT) is Stay.EXEMPT
+
+
+@pytest.mark.parametrize(
+    ("condition", "expected"),
+    [
+        (condition_with(drained=True), Stay.NO_DELAY),
+        (condition_with(weight=0), Stay.NO_DELAY),
+        (condition_with(weight=50), Closing(30)),
+        (condition_with(stale=True), Stay.STALE),
+        (condition_with(outdated=True), Closing(30)),
+        (condition_with(never_answered=True), Closing(30)),
+    ],
+)
+def test_a_reserve_gets_the_default_delay_unless_an_operator_has_taken_it_out(condition, expected):
+    assert west(condition, default=GLOBAL_DEFAULT) == expected
+
+
+def test_an_unready_pod_gets_the_default_delay_or_a_declared_one():
+    pod = {"ready": False, "serving": False}
+    assert west(**pod) == Closing(30)
+    assert west(None, "5s", **pod) == Closing(5)
+    assert west(condition_with(drained=True), **pod) is Stay.NOT_READY
+    assert west(condition_with(drained=True, close_after=2), **pod) == Closing(2)
+
+
+def with_pods(east, west, **fields):
+    endpoints = {"east": Endpoints(east), "west": Endpoints(west)}
+    return decide(Inputs(ServiceKey("shop", "cart"), "east", GLOBAL_DEFAULT, endpoints, **fields))
+
+
+def test_unready_local_pods_are_closed_although_probes_have_results_for_their_cluster():
+    local = Endpoint("10.1.0.1", (HTTP,), ready=False, serving=False)
+    conditions = {"east": condition_with(always_listed=True)}
+    decided = with_pods([local], [Endpoint("10.2.0.1", (HTTP,))], conditions=conditions)
+    assert list(decided["east"].values()) == [Closing(30)]
+
+
+def test_an_unready_member_keeps_its_connections():
+    member = Endpoint("10.2.0.1", (HTTP,), ready=False, serving=False, hostname="db-0")
+    decided = with_pods([Endpoint("10.1.0.1", (HTTP,))], [member], members=frozenset({"west"}))
+    assert list(decided["west"].values()) == [Stay.NOT_READY]
+
+
+def test_a_local_port_on_which_nothing_listens_keeps_only_its_own_connections_abroad():
+    ports = HTTP, Port("metrics", 9090)
+    doubts = condition_with(doubted=True, failing_ports=frozenset({("IPv4", 9090)}))
+    pods = [Endpoint("10.1.0.1", ports)], [Endpoint("10.2.0.1", ports)]
+    decided = with_pods(*pods, conditions={"east": doubts})["west"]
+    assert list(decided.values()) == [Closing(30), Stay.NO_ALTERNATIVE]
 
 
 def test_a_terminating_pod_keeps_its_connections_unless_it_is_unreachable():
@@ -138,16 +188,22 @@ def test_a_closed_backend_is_off_and_a_healthy_endpoint_serves_its_port_and_fami
 
 @pytest.mark.extended
 @given(cases())
-def test_a_reachable_backend_is_closed_only_if_it_is_healthy_and_has_a_delay(case):
+def test_a_reachable_backend_is_closed_only_after_a_declared_delay_or_the_default(case):
     for name, endpoint, _, closing in closed(case):
         condition = case.conditions[name]
         assert closing.outage == is_dark(case, name, endpoint)
         if not closing.outage:
-            assert endpoint.ready
+            assert not endpoint.terminating
             assert not condition.stale
             drain_delay = condition.close_after if condition.drained else None
             own_delay = case.policy.close_after
-            assert closing.after == (drain_delay if own_delay is None else own_delay)
+            if (declared := drain_delay if own_delay is None else own_delay) is not None:
+                assert closing.after == declared
+                continue
+            assert closing.after == 30
+            assert not any(routed.ready for routed in route(case).clusters[name].endpoints)
+            is_forbidden = name != case.local and not case.policy.failover.permits(name)
+            assert is_forbidden or (condition.weight and not condition.drained)
 
 
 @pytest.mark.extended
