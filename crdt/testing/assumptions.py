@@ -16,8 +16,8 @@ class AssumptionWarning(UserWarning):
 
     The message has the type's name and the shrunk history. An invariant that returns an iterator,
     or a collection that holds False, also causes this warning, as does an operation that never ran
-    in a search. A general filter such as ``-W error`` shows it without raising it; an error filter
-    that names this class raises it.
+    in a search or a replay. A general filter such as ``-W error`` shows it without raising it; an
+    error filter that names this class raises it.
     """
 
 

@@ -29,6 +29,9 @@ class Interim:
     def progress(self, schedules: int) -> None:
         """Learn that a search has finished this many ``schedules``; only the command shows that."""
 
+    def halt(self, report: Report) -> None:
+        """Learn the history after which the type stopped working; only the command shows that."""
+
     def announce(self, name: str, law: str) -> None:
         """Print one line at the first violation, because shrinking can take a long time."""
         if self._prints and not self._announced:

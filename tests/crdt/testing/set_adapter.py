@@ -1,4 +1,7 @@
-"""An adapter for a grow-only set, whose first argument names a fault to commit."""
+"""An adapter for a grow-only set, whose first argument names a fault to commit.
+
+A second argument changes its description.
+"""
 
 # ruff: noqa: T201 - an adapter replies on standard output
 import json
@@ -22,6 +25,7 @@ NONSENSE = {
     "nan": {"view": float("nan")},
     "seq": {"view": [], "seq": 0},
 }
+NULLS = dict.fromkeys(["view", "messages", "skip", "error", "data", "delivery", "meaning"])
 sets = {}
 
 
@@ -49,14 +53,34 @@ def do(request):
         return {"skip": True}
     if FAULT == "throw" and len(held) == 2:
         return {"error": "Error: full\n    at add (set.js:1)"}
+    if FAULT == "late skip" and request["operation"] == "add again" and request["time"] == 2:
+        return {"skip": True}
+    if FAULT == "forget" and element == "m":
+        return {"view": sorted(held)}
     held.add(element)
     return {"view": sorted(held), "messages": [element]}
+
+
+def is_struck(request):
+    """Whether a fault such as "exit in merge" applies, which takes two elements."""
+    held = sets.get(request.get("id"), set()) | sets.get(request.get("source"), set())
+    size = 0 if FAULT.startswith("always") else 2
+    return FAULT.endswith(f" in {request['command']}") and len(held) >= size
+
+
+def strike():
+    if "sleep" in FAULT:
+        time.sleep(60)
+    if "exit" in FAULT:
+        sys.exit("last words")
+    return {"nonsense": 1} if "nonsense" in FAULT else {"error": "struck"}
 
 
 def answer(request):
     match request:
         case {"command": "describe"}:
-            return DESCRIPTION | (json.loads(FAULT) if FAULT.startswith("{") else {})
+            changes = sys.argv[-1]
+            return DESCRIPTION | (json.loads(changes) if changes.startswith("{") else {})
         case {"command": "do"}:
             return do(request)
         case {"command": "free", "id": handle}:
@@ -75,6 +99,21 @@ def answer(request):
     return {"view": sorted(sets[request["id"]])}
 
 
-for line in sys.stdin:
+def lines():
+    """Yield the requests, as read by adapters that may expect only one at a time."""
+    if not FAULT.startswith("reads"):
+        yield from sys.stdin
+    while chunk := os.read(0, 2**16):
+        batch = chunk.splitlines()
+        if FAULT == "reads and counts":
+            with open(sys.argv[2], "a", encoding="utf-8") as counts:  # noqa: PTH123 - starts faster
+                print(len(batch), file=counts)
+        ways = {"reads chunks": [chunk], "reads one": batch[:1], "reads backwards": batch[::-1]}
+        yield from ways.get(FAULT, batch)
+
+
+for line in lines():
     asked = json.loads(line)
-    print(json.dumps({"seq": asked["seq"], **answer(asked)}), flush=True)
+    absent = NULLS if FAULT == "nulls" else {}
+    reply = strike() if is_struck(asked) else answer(asked)
+    print(json.dumps({"seq": asked["seq"], **absent, **reply}), flush=True)

@@ -53,6 +53,11 @@ def test_examine_warns_too_but_a_replay_does_not(recwarn):
     assert "'evict' never ran" in str(recwarn.pop(AssumptionWarning).message)
 
 
+def test_a_replay_warns_of_an_operation_that_it_skipped():
+    with pytest.warns(AssumptionWarning, match="the replay skipped every call of 'evict'"):
+        check_laws(EVICTING, Schedule(2, (Do(0, "add", (1,)), Do(0, "evict", (1,)))))
+
+
 def test_a_pass_counts_the_schedules_and_each_run_and_skip_of_the_search(capsys, monkeypatch):
     calls = Counter()
 

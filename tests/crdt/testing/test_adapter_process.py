@@ -35,6 +35,23 @@ def test_an_adapter_that_closes_its_output_is_an_error(monkeypatch):
     assert "closed its standard input or output" in error_of("exec >&-; sleep 60")
 
 
+def test_long_requests_and_replies_in_one_batch_do_not_block_each_other():
+    replies = []
+    with started(["cat"], 30) as adapter:
+        adapter.pipelined = True
+        for _ in range(2):
+            adapter.post(replies.append, "load", {"data": LARGER_THAN_A_PIPE})
+        adapter.flush()
+    assert replies == [{"command": "load", "data": LARGER_THAN_A_PIPE}] * 2
+
+
+def test_a_reply_may_have_a_byte_order_mark_and_a_carriage_return_but_no_second_value():
+    script = r"""read line; printf '\357\273\277{"seq": 1, "view": 2}\r\n'"""
+    with started(["sh", "-c", script], 30) as adapter:
+        assert adapter.ask("describe") == {"view": 2}
+    assert "no JSON object" in error_of("""read line; echo '{"seq": 1} {}'""")
+
+
 def test_an_endless_line_is_refused(monkeypatch):
     monkeypatch.setattr(adapter_process, "_LONGEST_REPLY", 2**20)
     assert "a line of more than 1 MiB" in error_of("cat /dev/zero")
