@@ -1,9 +1,10 @@
-// Tests Yjs's rich text: npm install && crdt-test -- node adapter.mjs
+// Tests Yjs's text: npm install && crdt-test -- node adapter.mjs [--rich]
 import { createInterface } from "node:readline";
 import * as Y from "yjs";
 
 console.log = console.error; // Standard output carries only replies.
 const replicas = new Map();
+const rich = process.argv.includes("--rich"); // Compares formatting too, which no meaning specifies.
 
 // An operation returns false to be skipped, and must not have changed anything by then.
 const operations = {
@@ -15,7 +16,8 @@ const operations = {
 
 function state(id) {
   const { doc, unsent } = replicas.get(id);
-  return { view: doc.getText().toDelta(), messages: unsent.splice(0) };
+  const text = doc.getText();
+  return { view: rich ? text.toDelta() : text.toString(), messages: unsent.splice(0) };
 }
 
 const commands = {
@@ -24,6 +26,7 @@ const commands = {
     name: "Y.Text",
     operations: { insert: ["index", "letter"], delete: ["index"], format: ["index", [1, 2, 3], "flag"] },
     commands: ["receive"],
+    meaning: rich ? null : "sequence",
   }),
   new({ id, replica }) {
     const doc = new Y.Doc();

@@ -2,10 +2,11 @@
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::error::Error;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The time, writer and value of the write with the greatest stamp.
 #[derive(Default)]
-struct Register((u64, String, String));
+struct Register((u64, String, Option<String>));
 
 impl Register {
     fn apply(&mut self, message: &Value) -> serde_json::Result<()> {
@@ -25,6 +26,7 @@ fn handle(registers: &mut HashMap<u64, Register>, request: &Value) -> serde_json
             return Ok(json!({
                 "protocol": 1, "name": "LWW register", "operations": {"set": ["letter"]},
                 "commands": ["receive"], "delivery": "any", "duplicates": true,
+                "meaning": "last_set",
             }));
         }
         Some("free") => {
@@ -35,8 +37,7 @@ fn handle(registers: &mut HashMap<u64, Register>, request: &Value) -> serde_json
     }
     let register = registers.entry(id).or_default(); // This is all that "new" needs.
     if request["command"] == "do" {
-        let (time, ..) = register.0;
-        let message = json!([time + 1, request["replica"], request["arguments"][0]]);
+        let message = json!([request["time"], request["replica"], request["arguments"][0]]);
         register.apply(&message)?;
         messages.push(message);
     } else if request["command"] == "receive" {
@@ -50,8 +51,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut registers = HashMap::new();
     for line in std::io::stdin().lines() {
         let request: Value = serde_json::from_str(&line?)?;
-        let mut reply = handle(&mut registers, &request)
-            .unwrap_or_else(|error| json!({"error": error.to_string()}));
+        // The kit can shrink the history of an error, but not that of a crash.
+        let mut reply = match catch_unwind(AssertUnwindSafe(|| handle(&mut registers, &request))) {
+            Ok(Ok(reply)) => reply,
+            Ok(Err(error)) => json!({"error": error.to_string()}),
+            Err(panic) => {
+                let formatted = panic.downcast_ref::<String>().map(String::as_str);
+                let cause = formatted.or(panic.downcast_ref::<&str>().copied());
+                json!({"error": cause.unwrap_or("a panic")})
+            }
+        };
         reply["seq"] = request["seq"].clone();
         println!("{reply}");
     }
