@@ -221,9 +221,8 @@ def test_every_panel_shows_a_dark_region_truthfully(play, promtool, tmp_path):
     story = play({"web": "/ab/", "pay": "a/a/ab"}, *steps, minutes=5, clients=("east", "north"))
     shown = {}
     for panel in json.loads(RULES.with_name("dashboard.json").read_text())["panels"]:
-        results = [
-            story.scrapes.query(promtool, tmp_path, t["expr"], 300) for t in panel["targets"]
-        ]
+        queries = [target["expr"].replace("$__interval", "15s") for target in panel["targets"]]
+        results = [story.scrapes.query(promtool, tmp_path, query, 300) for query in queries]
         assert all(results), panel["title"]
         shown[panel["title"]] = [sample for result in results for sample in result]
 
