@@ -1,7 +1,7 @@
 """``replicator history``: decisions, route changes, and what happened to a service's endpoints."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING
@@ -10,6 +10,7 @@ import click
 
 from clusters.runtime.durations import parse_duration
 from replicator.api.client import AgentClient
+from replicator.cli.all_agents import ask_each, query_all
 from replicator.cli.explain import parse_subject
 from replicator.cli.history_routes import (
     RouteRecord,
@@ -40,9 +41,10 @@ from replicator.console.output import (
     show_rows,
 )
 from replicator.console.suggestions import no_endpoint
-from replicator.errors import InputError, NotFoundError, RefusedError
+from replicator.diagnosis.coverage import coverage_of
+from replicator.errors import InputError, NotFoundError, RefusedError, ReplicatorError
 from replicator.formats import Json
-from replicator.origins.decisions import ORDERS_PER_MILLISECOND
+from replicator.origins.decisions import EVACUATE, ORDERS_PER_MILLISECOND
 
 if TYPE_CHECKING:
     from replicator.api.schema.decisions import FormerDecision
@@ -70,6 +72,7 @@ _TIMELINE = (
 )
 _OVERVIEW = (
     c.field("AT", "at", c.moment, right=False),
+    c.field("CLIENTS IN", "clients_in"),
     c.prose(c.field("SERVICES", "services")),
     c.field("LASTED", "lasted"),
     c.field("UNTIL", "until"),
@@ -122,8 +125,14 @@ def _change_row(change: PastChange) -> Json:
     return _endpoint_row(item, change["committed_at"], change["stamp"], event)
 
 
-def _decision_row(row: FormerDecision) -> Json:
-    kind = "" if row["kind"] in {"member", "drain", "evacuate"} else f"{row['kind']} "
+def _as_requested(decision: FormerDecision) -> FormerDecision:
+    """Reword an evacuation's setting, which would claim that the clients have moved."""
+    return {**decision, "setting": "requested"} if decision["kind"] == EVACUATE else decision
+
+
+def _decision_row(decision: FormerDecision) -> Json:
+    row = _as_requested(decision)
+    kind = "" if row["kind"] in {"member", "drain"} else f"{row['kind']} "
     scope = " of ".join(filter(None, (row["service"], row["cluster"]))) or "all clusters"
     event = f"{scope}: {kind}{row['setting']} by {row['by']}"
     if row["until"]:
@@ -187,29 +196,51 @@ def _overview_row(decision: FormerDecision) -> Json:
 
 
 def _show_overview(
-    decisions: list[FormerDecision], routes: RouteRecord | None, output: Format
+    decisions: list[FormerDecision], records: Mapping[str, RouteRecord], output: Format
 ) -> None:
-    if routes is None or not routes["items"]:
-        show_rows(c.DECISIONS, decisions, output)
-    else:
-        rows = route_rows(routes, wide=output is Format.WIDE)
+    rows: list[Json] = []
+    for cluster, record in records.items():
+        rows += route_rows(cluster, record, wide=output is Format.WIDE)
+    decisions = [*map(_as_requested, decisions)]
+    if rows:
         rows += map(_overview_row, decisions)
         show_rows(_OVERVIEW, sorted(rows, key=lambda row: int(row["at"])), output)
-    if routes is not None:
-        show_note(" ".join(extent(routes)))
-
-
-def _show_all(client: AgentClient, since_ns: int, output: Format, *, line: bool) -> None:
-    decisions = client.items("history")
-    answer: Json = {"items": _after(decisions, since_ns)}
-    try:
-        answer["routes"] = fetch_routes(client, since_ns)
-    except NotFoundError, RefusedError, InputError:
-        show_note("this agent is too old to list route changes; name a service to see its own")
-    if output in PEOPLE:
-        _show_overview(answer["items"], answer.get("routes"), output)
     else:
-        show_document(answer, output, line=line)
+        show_rows(c.DECISIONS, decisions, output)
+    if records:
+        show_note(" ".join(extent(records)))
+
+
+def _ask_for_routes(
+    agent: str, at: str | None, since_ns: int
+) -> dict[str, RouteRecord | ReplicatorError]:
+    """Return the record of ``at``, or of every cluster. That of the queried agent comes first."""
+    if at is None:
+        return query_all(agent, lambda client: fetch_routes(client, since_ns))
+    return ask_each([at], lambda name: fetch_routes(connect(agent, name), since_ns))
+
+
+def _show_all(agent: str, at: str | None, since_ns: int, output: Format, *, line: bool) -> None:
+    decisions = connect(agent, at).items("history")
+    answers = _ask_for_routes(agent, at, since_ns)
+    asked = next(iter(answers), "")
+    records: dict[str, RouteRecord] = {}
+    for cluster, answer in answers.items():
+        if isinstance(answer, NotFoundError | RefusedError | InputError):
+            show_note(f"{cluster} is too old to list route changes; name a service to see its own")
+        elif not isinstance(answer, ReplicatorError):
+            records[cluster] = answer
+        elif cluster == asked:
+            raise answer
+        else:
+            show_note(f"the routes of clients in {cluster} are missing: {answer.message}")
+    if output in PEOPLE:
+        _show_overview(_after(decisions, since_ns), records, output)
+    else:
+        document: Json = {"items": _after(decisions, since_ns), **coverage_of(answers)}
+        if asked in records:
+            document["routes"] = records.pop(asked)
+        show_document({**document, "cluster": asked, "other_routes": records}, output, line=line)
     if _has_gaps(decisions):
         show_note(_GAPS)
 
@@ -267,8 +298,9 @@ def history(  # noqa: PLR0913 - the options of a command
 ) -> None:
     """List operator decisions and the route changes of all services, oldest first.
 
-    Shows how long each failover or lack of endpoints lasted for this cluster's clients. Services
-    with the same change share a row; -o wide lists each one.
+    Shows how long each failover or lack of endpoints lasted, for the clients of every cluster that
+    answers, or only for those of --at. Services with the same change share a row; -o wide lists
+    each one. The record holds routes, not the errors that clients saw.
 
     With a service or an address, list the changes to its endpoints beside the service's failovers
     and the verdicts and decisions that affect it. An agent remembers recent changes until it
@@ -280,7 +312,7 @@ def history(  # noqa: PLR0913 - the options of a command
 
     def refresh() -> None:
         if subject is None:
-            _show_all(client, since_ns, output, line=line)
+            _show_all(agent, at, since_ns, output, line=line)
         else:
             _show_subject(client, subject, since_ns, output, line=line)
 

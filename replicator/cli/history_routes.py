@@ -1,6 +1,6 @@
 """The route changes of all services, as plain ``replicator history`` fetches and groups them."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypedDict
 
@@ -59,8 +59,8 @@ def fetch_routes(client: AgentClient, since_ns: int) -> RouteRecord:
             if page["next"] is None:
                 record["items"].sort(key=lambda route: int(route["at"]))
                 # Rendering raises here if a value is malformed.
-                route_rows(record, wide=False)
-                extent(record)
+                route_rows("", record, wide=False)
+                extent({"": record})
                 return record
         except KeyError, TypeError, ValueError, AttributeError, OverflowError:
             break
@@ -78,13 +78,14 @@ def routing_event(change: RouteChange) -> str:
     return f"{label}: {change['message']}"
 
 
-def route_rows(record: RouteRecord, *, wide: bool) -> list[Json]:
+def route_rows(cluster: str, record: RouteRecord, *, wide: bool) -> list[Json]:
     """Return table rows. Unless ``wide``, a fault that moved many services takes one row."""
     routes = record["items"]
     groups = [_Group(route, [route["service"]]) for route in routes] if wide else _grouped(routes)
     return [
         {
             "at": group.route["at"],
+            "clients_in": cluster,
             "services": listed(sorted(group.services), _MOST_NAMES),
             "lasted": _lasted(group.route, int(record["now"])),
             "event": routing_event(group.route),
@@ -93,11 +94,18 @@ def route_rows(record: RouteRecord, *, wide: bool) -> list[Json]:
     ]
 
 
-def extent(record: RouteRecord) -> list[str]:
-    """Say where the record begins, and what it lacks."""
-    began = moment(int(record["began"]))
-    lines = [f"Route changes are recorded since {began}, when this agent became the leader."]
-    if services := listed(record["incomplete"]):
+def extent(records: Mapping[str, RouteRecord]) -> list[str]:
+    """Say whose clients the clusters' records cover, where they begin, and what they lack."""
+    began = {cluster: int(record["began"]) for cluster, record in records.items()}
+    # The youngest records miss the most, so they are the last to be abbreviated.
+    youngest_first = sorted(began, key=began.__getitem__, reverse=True)
+    starts = listed([f"{cluster} since {moment(began[cluster])}" for cluster in youngest_first])
+    lines = [
+        f"This covers the clients in {starts}, when each agent became the leader.",
+        "The record holds routes, not errors: requests can fail on a normal route.",
+    ]
+    incomplete = {service for record in records.values() for service in record["incomplete"]}
+    if services := listed(sorted(incomplete)):
         lines.append(f"Of the earlier changes of {services}, only the gravest are kept.")
     return [*lines, "For more, search the agents' logs for route_changed."]
 

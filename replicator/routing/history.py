@@ -3,7 +3,8 @@
 The limits apply per service, so no service displaces the entries of another. Routes and verdicts
 have separate limits, so a flapping standby cluster does not displace a failover. The gravest
 abnormal routes outlast the limit, so a service's own restarts do not displace its outage either.
-A service that has always been routed normally takes only a timestamp.
+A service that has always been routed normally takes only a timestamp. A deleted service keeps its
+history if it had an abnormal route, until too many others have been deleted after it.
 """
 
 import sys
@@ -18,6 +19,7 @@ from replicator.routing.faults import has_fault
 from replicator.routing.model import HEALTHY, Condition, Output, Route, RouteOutcome, Summary
 
 MOST_CHANGES = 20
+MOST_DELETED = 1000
 MOST_UNLOGGED = 20_000
 """Transitions that wait for the log. Only a log that takes no lines lets so many gather."""
 _RECENT_NS = 7 * 86_400 * 10**9
@@ -36,6 +38,8 @@ class Change:
     """This agent saw no earlier route, so the state may have begun before ``at_ns``."""
     ended_ns: int | None = None
     """When the route was replaced or removed."""
+    causes: tuple[str, ...] = ()
+    """The clusters that make the route abnormal."""
 
     @property
     def is_abnormal(self) -> bool:
@@ -118,6 +122,8 @@ class RouteHistory:
         self.wall_ns = wall_ns
         self._services: dict[ServiceKey, ServiceHistory] = {}
         self._routed_since: dict[ServiceKey, int] = {}
+        self._deleted: dict[ServiceKey, None] = {}
+        """The deleted services that have a history, oldest first."""
         self.began_ns = wall_ns()
         self.unlogged = deque[Transition]()
         """The transitions that the log has yet to take, oldest first."""
@@ -152,6 +158,7 @@ class RouteHistory:
             previous = previous or replaced_route
         message = sys.intern(describe(new))
         change = Change(now_ns, message, output, new.outcome, has_fault(new), previous is None)
+        change.causes = tuple(new.causes)
         history.current[output] = change, new
         history.routes.add(change)
         history.left |= {(output, name): now_ns for name in old.active}
@@ -195,11 +202,20 @@ class RouteHistory:
         history.verdicts.add(Change(self.wall_ns(), sys.intern("; ".join(clauses))))
 
     def discard(self, key: ServiceKey) -> None:
-        """Forget a service that no longer exists."""
+        """End the routes of a service that no longer exists, and keep only an abnormal past."""
         self.note_removal(key, Output)
-        self._services.pop(key, None)
         self._routed_since.pop(key, None)
+        history = self.of(key)
+        if not any(change.is_abnormal for change in history.routes.kept()):
+            self._services.pop(key, None)
+            return
+        self._services[key] = ServiceHistory(history.routes, history.verdicts)
+        self._deleted[key] = None
+        if len(self._deleted) > MOST_DELETED:
+            oldest = next(iter(self._deleted))
+            del self._deleted[oldest], self._services[oldest]
 
     def _open(self, key: ServiceKey) -> ServiceHistory:
+        self._deleted.pop(key, None)
         self._routed_since.setdefault(key, self.wall_ns())
         return self._services.setdefault(key, self.of(key))

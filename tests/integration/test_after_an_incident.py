@@ -167,7 +167,7 @@ async def test_history_keeps_an_outage_beside_decisions_despite_restarts(
         text = await history(agents)
         assert text.index(outage) < text.index("weight of mesa: 50")
         assert "shop/mail" not in text
-        assert "when this agent became the leader" in text
+        assert "when each agent became the leader" in text
         assert "Of the earlier changes of shop/cart, only the gravest are kept" in text
         assert outage in await history(agents, "--at", "fjord", at="mesa")
         assert outage in await history(agents, "--since", during)
@@ -236,3 +236,44 @@ async def test_history_lists_the_decisions_of_a_peer_that_lists_no_routes(tmp_pa
             del QUERIES["past-routes"]
             text = await history(agents, "--at", "mesa")
     assert ("kim weight mesa" in text, "too old to list route changes" in text) == (True, True)
+
+
+@in_virtual_time
+async def test_history_covers_each_cluster_that_answers_and_names_the_others(tmp_path, capsys):
+    async with ApiServerHarness(tmp_path, ("fjord", "mesa", "tundra"), capsys) as agents:
+        await start_services(agents, "cart")
+        await break_local_pods(agents, ("cart",), 125.5)
+        await agents.kill("tundra")
+        text = await history(agents, at="mesa")
+        assert "fjord shop/cart 2 m 5 s - failover (global): New connections go to mesa" in text
+        assert "the routes of clients in tundra are missing: " in text
+        assert "The record holds routes, not errors" in text
+        only_mesa = await history(agents, "--at", "mesa")
+        assert ("2 m 5 s" in only_mesa, "covers the clients in mesa since" in only_mesa) == (
+            False,
+            True,
+        )
+        assert (await agents.command("history", "--at", "tundra")).status == 3
+
+        document = await agents.document("history", at="mesa")
+        assert (
+            document["routes"]["items"]
+            == (await agents.query("mesa", "past_routes", 0, ""))["items"]
+        )
+        assert "failover" in {row["outcome"] for row in document["other_routes"]["fjord"]["items"]}
+        assert (document["cluster"], document["complete"]) == ("mesa", False)
+        assert [gap["cluster"] for gap in document["unchecked"]] == ["tundra"]
+
+
+@in_virtual_time
+async def test_a_deleted_service_keeps_its_failovers(tmp_path, capsys):
+    async with ApiServerHarness(tmp_path, ("fjord", "mesa"), capsys) as agents:
+        await start_services(agents, "cart", "pay")
+        await break_local_pods(agents, ("cart",), 125.5)
+        for store in agents.stores.values():
+            store.remove("Service", "shop", "cart")
+            store.remove("EndpointSlice", "shop", "cart-ipv4")
+        await agents.clock.sleep(120)
+        text = await history(agents)
+        assert ("shop/cart 2 m 5 s - failover" in text, "so far" in text) == (True, False)
+        assert "because fjord has no ready endpoints" in await history(agents, "shop/cart")

@@ -1,4 +1,4 @@
-"""Lists the past routes of all services in pages, for plain ``replicator history``."""
+"""Lists the past routes of all services in pages, for ``history`` and the status page."""
 
 from heapq import nsmallest
 
@@ -57,6 +57,7 @@ def _rows(imports: ImportPipeline, key: ServiceKey, since_ns: int) -> list[PastR
                     "service": str(key),
                     "until": None if change.ended_ns is None else str(change.ended_ns),
                     "first": change.is_first,
+                    "causes": list(change.causes),
                 }
             )
     return rows

@@ -74,6 +74,8 @@ class PastRoute(RouteChange):
     """When the route was replaced or removed; null while it is in force."""
     first: bool
     """Whether this agent saw no earlier route, so that the state may be older than ``at``."""
+    causes: NotRequired[list[str]]
+    """The clusters whose state makes the route abnormal."""
 
 
 class PastRoutes(TypedDict):

@@ -63,7 +63,25 @@ def test_a_flapping_and_then_deleted_neighbour_leaves_a_services_record_whole(ea
     history.discard(other)
     own, gone = history.of(CART).routes, history.of(other).routes
     assert (messages(own), own.truncated) == ([FAILOVER], False)
-    assert (gone.changes, gone.since_ns) == ([], 0)
+    assert len(gone.changes) == MOST_CHANGES
+    assert gone.changes[-1].ended_ns is not None
+
+
+def test_only_later_deletions_displace_the_past_of_a_deleted_service(east, monkeypatch):
+    monkeypatch.setattr("replicator.routing.history.MOST_DELETED", 2)
+    normal, history = east.router.route(CART, Output.GLOBAL), east.router.history
+    moved = fail_over(east)
+    recreated, oldest, healthy, *latest = (ServiceKey("preview", name) for name in "abcde")
+    for key in (recreated, oldest, healthy, *latest):
+        route = normal if key == healthy else moved
+        history.note_route(replace(route, key=key), Output.GLOBAL, None)
+        history.discard(key)
+        history.discard(key)
+        if key == recreated:
+            history.note_route(replace(normal, key=key), Output.GLOBAL, None)
+    assert history.changed().keys() == {CART, recreated, *latest}
+    assert messages(history.of(recreated).routes) == [FAILOVER, "New connections go to east."]
+    assert history.of(latest[0]).left == {}
 
 
 DEAD_POD = {VerdictScope(service=CART, address="10.2.0.1"): Verdict(Reachability.UNREACHABLE)}
