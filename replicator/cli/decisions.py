@@ -24,6 +24,7 @@ from replicator.cli.impact import (
 )
 from replicator.cli.impact_members import losing_names, lost_name_notes, with_members
 from replicator.cli.impact_policies import blocked_now
+from replicator.cli.own_clients import own_client_notes
 from replicator.cli.signing import DecisionOutcome, Options, parse_seconds, submit
 from replicator.console.numbers import percentage
 from replicator.console.options import agent_option, format_option, known_clusters, service_option
@@ -144,6 +145,9 @@ def _check_moves(
     named = {gap["cluster"] for gap in result.get("unconfirmed", ())}
     result |= {"unmoved": unmoved, "unchecked": impact["unchecked"], "checked": impact["checked"]}
     result["notes"] += unmoved_notes(unmoved, what.cluster)
+    if "own_clients" in impact:
+        result["own_clients"] = impact["own_clients"]
+        result["notes"] += own_client_notes(impact["own_clients"], what.cluster)
     if services := verdicts.lost(impact):
         cure = "start or promote a pod elsewhere, or repeat the drain without --last"
         result["notes"].append(f"the clients of {services} now have no endpoints; {cure}")
@@ -314,12 +318,13 @@ def drain(  # noqa: PLR0913 - the options of a command
 ) -> None:
     """Stop sending new connections from other clusters to a cluster.
 
-    A service that no other cluster can serve keeps its endpoints, unless you pass --last.
-    --evacuate also moves the cluster's own clients of ServiceImports, xDS and global Services with
-    a backend. Lists the services whose clients cannot be moved. The members of a StatefulSet keep
-    their DNS names, unless --service names their headless Service.
+    A service that no other cluster can serve keeps its endpoints, unless you pass --last. The
+    cluster's own clients stay; --evacuate also moves those of ServiceImports, xDS and global
+    Services with a backend. Lists the services whose clients cannot be moved. The members of a
+    StatefulSet keep their DNS names, unless --service names their headless Service.
 
-    --wait exits 1 if clients stay or fail, and otherwise 3 if another cluster could not be asked.
+    --wait exits 1 if clients that should move stay or fail, and otherwise 3 if another cluster
+    could not be asked.
     """
     subject_of(DRAIN, cluster, service)
     what = WhatIf(cluster, EVACUATE if evacuate else DRAIN, service or "", last)
@@ -369,6 +374,8 @@ def _heading(what: WhatIf, result: DecisionResult, impact: ImpactResult, *, clos
         extent = "is"
     elif verdicts.unasked(what, impact, unconfirmed) or not impact["checked"]:
         extent = "may be"
+    elif impact.get("own_clients"):
+        return f"{what.cluster} is drained, but its own clients stay; the decision holds"
     else:
         return f"{what.cluster} is {state}"
     # Directly before the expiry, this would read as if the drain were complete by then.

@@ -3,13 +3,14 @@
 import time
 from collections import Counter
 from collections.abc import Mapping
+from contextlib import suppress
 from textwrap import wrap
 from typing import TYPE_CHECKING
 
 import click
 
 from replicator.api.client import nonsense
-from replicator.api.schema.impact import OUTAGE, WhatIf
+from replicator.api.schema.impact import DRAIN, EVACUATE, OUTAGE, SELECTOR_CAUSE, WhatIf
 from replicator.cli import left_behind
 from replicator.cli.all_agents import ask_each
 from replicator.cli.cluster_names import recognizing_zones
@@ -20,6 +21,7 @@ from replicator.cli.impact_members import (
     majority_notes,
 )
 from replicator.cli.impact_policies import check_moves, show_moves
+from replicator.cli.own_clients import own_client_notes, own_clients
 from replicator.cli.verdicts import prediction_error
 from replicator.console.options import agent_option, format_option, known_clusters, service_option
 from replicator.console.output import (
@@ -56,7 +58,7 @@ _EFFECTS = {
 _FATAL = ("lost", "stranded")
 _CAUSES = {
     "stranded": "no other cluster takes their traffic",
-    "immovable": "they use the Service's own selector; see replicator.dev/backend",
+    "immovable": SELECTOR_CAUSE,
     "rounded": "the weight rounds up to all of the cluster's endpoints",
 }
 """Why clients stay, for the rows that give no cause."""
@@ -130,7 +132,12 @@ def predict(agent: str, what: WhatIf, *, decided: bool = False) -> ImpactResult:
     ``decided`` means that the clusters are already applying the change.
     """
     selection(what.service or None, what.cluster)
-    return result_of(what, _predictions(agent, what, decided=decided))
+    result = result_of(what, _predictions(agent, what, decided=decided))
+    if what.scenario == DRAIN and what.cluster in result["checked"]:
+        with suppress(ReplicatorError):  # The result then says that they are unknown.
+            rows, _ = impact_at(agent, what.cluster, WhatIf(what.cluster, EVACUATE, what.service))
+            result["own_clients"] = own_clients(rows)
+    return result
 
 
 def result_of(what: WhatIf, predictions: Predictions) -> ImpactResult:
@@ -147,7 +154,7 @@ def result_of(what: WhatIf, predictions: Predictions) -> ImpactResult:
         items += rows
         checked += [] if name == what.cluster and what.scenario == OUTAGE else [name]
         manual += [name] if rows and not automatic and what.scenario == OUTAGE else []
-    return {
+    result: ImpactResult = {
         "cluster": what.cluster,
         "scenario": what.scenario,
         "items": sorted(items, key=_order),
@@ -158,6 +165,9 @@ def result_of(what: WhatIf, predictions: Predictions) -> ImpactResult:
         "complete": not unchecked,
         "no_automatic_failover": sorted(manual),
     }
+    if what.scenario == DRAIN:
+        result["own_clients"] = None
+    return result
 
 
 def _cause(row: ImpactItem) -> str:
@@ -330,6 +340,8 @@ def _print(prediction: ImpactResult, output: Format) -> None:
 
 def _print_doubts(prediction: ImpactResult) -> None:
     cluster = prediction["cluster"]
+    for note in own_client_notes(prediction.get("own_clients", []), cluster):
+        say(f"Note: {note}.")
     lost_names = lost_name_notes(losing_names(prediction), cluster)
     for note in (*lost_names, *majority_notes(prediction["items"])):
         say(f"Warning: {note}.")

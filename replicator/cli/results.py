@@ -64,6 +64,16 @@ class Unmoved(TypedDict):
     cause: str
 
 
+class OwnClients(TypedDict):
+    """A service whose clients in the drained cluster stay there, because it is not evacuated.
+
+    ``obstacle`` says why an evacuation would leave them too, and is null if it would move them.
+    """
+
+    service: str
+    obstacle: str | None
+
+
 class ImpactResult(Coverage, PolicyKeys):
     """The output of ``impact`` and ``drain --dry-run``.
 
@@ -77,6 +87,8 @@ class ImpactResult(Coverage, PolicyKeys):
     unmoved: list[Unmoved]
     checked: list[str]
     no_automatic_failover: list[str]
+    own_clients: NotRequired[list[OwnClients] | None]
+    """Only for a plain drain; null if the drained cluster could not be asked."""
     left_behind: NotRequired[list[LeftBehind]]
 
 
@@ -107,6 +119,7 @@ class DecisionResult(TakenDecision, WaitKeys, total=False):
     unchecked: list[Unchecked]
     checked: list[str]
     immovable: list[str]
+    own_clients: list[OwnClients] | None
 
 
 class FailedOptIn(ErrorText):

@@ -141,6 +141,8 @@ class Facts(NamedTuple):
     """The clusters that would take a lossy one's traffic time out too, from loss or from load."""
     family: str = ""
     """The only IP family that fails."""
+    has_moved: bool | None = None
+    """For an evacuation: whether the agent has confirmed that its own cluster's clients left."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -378,10 +378,11 @@ def _of_restriction(row: Restriction, status: Status) -> Finding:
         return Symptom("cluster_weighted", message, cure, about=cluster, key=message)
     use = "never use it" if setting == "drained-last" else "use it only as a last resort"
     staying = "" if service else staying_clients(routing_of(status), cluster)
-    facts = Facts(detail=f"other clusters {use}{staying}")
+    left = Sample.of(row.get("staying"))
+    has_moved = ("staying" in row and not left.size) if row["kind"] == "evacuate" else None
+    facts = Facts(detail=f"other clusters {use}{staying}", has_moved=has_moved)
     cure = f"{facts.detail}; {cure}"
     notice = Symptom("cluster_excluded", message, cure, about=cluster, key=message, facts=facts)
-    left = Sample.of(row.get("staying"))
     if not left.size:
         return notice
     # The key stays that of the agents whose clients have moved, so that one notice is shown.

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from replicator.diagnosis.document import has_source_directory, routing_of
-from replicator.diagnosis.finding import CHECK_FAILED, INCOMPLETE, Finding, Sample
+from replicator.diagnosis.finding import CHECK_FAILED, INCOMPLETE, Finding, Sample, Symptom
 from replicator.diagnosis.findings import assess, findings_of, notices_of
 from replicator.diagnosis.services import unexported_of
 from replicator.diagnosis.steps import Trace
@@ -166,11 +166,31 @@ def unchecked(reports: Reports) -> list[str]:
 
 def notices_in(reports: Reports) -> dict[Finding, list[str]]:
     """Return each distinct informational note, such as a drain, with the clusters reporting it."""
-    notices = merge({name: view.notices for name, view in answered(reports).items()})
+    merged = merge({name: view.notices for name, view in answered(reports).items()})
+    notices = {_with_doubt(notice, reports): seen for notice, seen in merged.items()}
     if names := unchecked(reports):
         message = f"not checked, because only relays connect them to this cluster: {listed(names)}"
         notices[Finding("clusters_unchecked", message, clusters=tuple(names))] = list(reports)[:1]
     return notices
+
+
+def _has_moved(notice: Finding) -> bool | None:
+    return notice.facts.has_moved if isinstance(notice, Symptom) else None
+
+
+def _with_doubt(notice: Finding, reports: Reports) -> Finding:
+    """Call an evacuation complete only if every cluster says that its own clients have moved."""
+    if _has_moved(notice) is None or notice.services:
+        return notice
+    moved = {
+        name
+        for name, view in answered(reports).items()
+        if any(own.key == notice.key and _has_moved(own) for own in view.notices)
+    }
+    if not (unknown := listed(sorted(reports.keys() - moved))):
+        return notice
+    message = notice.message.replace(" is evacuated ", " may be only partly evacuated ", 1)
+    return replace(notice, message=f"{message}: it is unknown whether clients in {unknown} moved")
 
 
 def merge(reported: Mapping[str, list[Finding]]) -> dict[Finding, list[str]]:

@@ -15,11 +15,13 @@ from replicator.diagnosis.reports import Reports, answered
 from replicator.diagnosis.root_causes import Observation, RootCause, has_expired, union_of
 from replicator.diagnosis.steps import Step
 from replicator.protocol.renewal_advice import renewal_commands
+from replicator.routing.reasons import Reason, wording_of
 from replicator.units import listed, plural
 
 MAX_NAMES = 3
 """Longer lists are abbreviated."""
 _MAX_QUOTED = 2
+_SHORTAGES = (Reason.NO_READY_ENDPOINTS, Reason.TERMINATING, Reason.BELOW_MIN_READY)
 _COMPARE = "`replicator doctor` in another cluster shows the other side"
 
 
@@ -403,6 +405,21 @@ def _consequences(cause: RootCause, reports: Reports) -> Iterator[str]:
         yield f"{listed.facts.detail}; to move clients sooner, use replicator.dev/backend"
 
 
+def _shortages(cause: RootCause) -> Iterator[str]:
+    """Name the clusters that lack pods for the services that a fault has moved.
+
+    A lack of pods alone is only a notice. The fault's route replaces that, and would hide it.
+    """
+    for reason in _SHORTAGES:
+        routes: dict[str, list[Observation]] = {}
+        for effect in cause.effects:
+            for cluster in (name for name, why in effect.facts.reasons if why == reason):
+                routes.setdefault(cluster, []).append(effect)
+        for cluster in sorted(routes)[:MAX_NAMES]:
+            services = union_of(routes[cluster], "services").listed(MAX_NAMES)
+            yield f"in addition, {cluster} {wording_of(reason).state} for {services}"
+
+
 def words_of(cause: RootCause, reports: Reports) -> Words:
     """Return the subject, message, advice and details that ``doctor`` shows for a root cause."""
     views = answered(reports)
@@ -410,5 +427,5 @@ def words_of(cause: RootCause, reports: Reports) -> Words:
     if involved and all(views[name].has_source_directory for name in involved):
         cause = replace(cause, has_kubernetes=False)
     words = _WORDS.get(cause.kind, _other)(cause)
-    details = *words.details, *_consequences(cause, reports)
+    details = *words.details, *_shortages(cause), *_consequences(cause, reports)
     return words._replace(details=tuple(filter(None, details)))

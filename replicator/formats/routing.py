@@ -250,7 +250,7 @@ class Restriction(TypedDict):
     ends: str | None
     reason: str
     staying: NotRequired[ServiceSample]
-    """For an evacuation: the services whose clients in this cluster it has not moved."""
+    """The services whose clients here an evacuation has not moved; absent if that is unknown."""
 
 
 class RoutingStatus(TypedDict):

@@ -118,7 +118,9 @@ async def test_a_service_that_no_other_cluster_serves_is_listed_as_unmoved(agent
     done = await cli(*command.split())
     assert (done.status, "fjord is drained" in done.out) == (int("--wait" in command), False)
     assert "cannot move the clients of shop/pay in mesa: no other cluster" in done.err
-    assert "shop/cart" not in done.err
+    unmoved = [line for line in done.err.splitlines() if "the local clients of" not in line]
+    assert "shop/cart" not in "".join(unmoved)
+    assert "selector" not in done.err, "these agents read directories"
     assert agents["mesa"].views.operations.decisions()[0]["in_force"]
 
 

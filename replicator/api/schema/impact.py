@@ -5,6 +5,7 @@ from typing import NamedTuple, NotRequired, TypedDict
 OUTAGE, DRAIN, EVACUATE, WEIGHT = SCENARIOS = "outage", "drain", "evacuate", "weight"
 
 
+SELECTOR_CAUSE = "they use the Service's own selector; see replicator.dev/backend"
 LOAD_BALANCER = "load-balancer"
 LOAD_BALANCER_CAUSE = (
     "the load balancer targets only local pods, and AWS keeps them as targets while they are "
