@@ -95,12 +95,19 @@ async def test_an_open_cluster_panel_follows_an_outage_and_the_timeline_outlives
     await reload(tab)
     await shows(tab, "#detail-title", OREGON)
     await tab.press("Escape", 27)
-    await shows(tab, "#events", "shop/search: normal (global)")
+    await shows(tab, "#events", f"{OREGON} is unreachable")
+    await tab.until("!$('events').innerText.includes('so far')", 60)
+    await click(tab, "#verdicts summary")
+    await shows(tab, "#verdict-list", "is reachable again")
+    await click(tab, row("shop/search"))
+    await click(tab, "#explain")
+    await shows(tab, "#past", "normal (global)")
     history = demo.clients[HOME].endpoint_history("shop", "search", None)
     changes = history["routes"]["items"] + history["verdicts"]["items"]
     assert {"failover", "normal", None} <= {change["outcome"] for change in changes}
-    lines = await tab.value("[...$('events').children].map((line) => line.textContent)")
+    lines = await tab.value("[...$('verdict-list').children].map((line) => line.textContent)")
     lines = [line for line in lines if "shop/search" in line]
+    lines += await tab.value("[...$('past').querySelectorAll('tr')].map((row) => row.textContent)")
     for message in {change["message"] for change in changes}:
         recorded = sum(change["message"] == message for change in changes)
         assert sum(line.endswith(f": {message}") for line in lines) == recorded
@@ -192,7 +199,7 @@ async def test_the_affected_ones_of_64_services_can_be_listed(demo, tab):
     await shows(tab, "#found", "23 affected services")
     names = await tab.value("[...$('rows').children].map((row) => row.dataset.name)")
     assert names == [f"shop/{name}" for name in (*remote, "search")]
-    await shows(tab, "#events", " more: failover (global)")
+    await shows(tab, "#events", "23 services for ")
     assert await tab.value("$('events').children.length") < 23
 
 

@@ -326,3 +326,71 @@ async def test_all_sections_show_the_end_of_a_drain_together_on_a_busy_agent(tmp
         served.when_watched(undrain)  # In the server's thread, so no answer has half of it.
         await tab.until(f"seen.has('{after}')")
         assert await tab.value("[...seen]") == [before, after]
+
+
+@pytest.mark.parametrize("padding", [0, 55], ids=["long routes", "long names too"])
+async def test_a_link_shows_its_service_among_rows_that_wrap(tmp_path, padding):
+    names = [f"shop/web-{number:03}{'x' * padding * (number % 2)}" for number in range(260)]
+    views = Shop(*names)
+    for service in views.service_rows[1::2]:
+        service["route"] = {"outcome": "failover", "active": ["eu-central-1", "ap-southeast-2"]}
+    async with page_of(views, tmp_path, size=(1280, 800)) as (tab, served):
+        for number in (69, 78, 110, 259):
+            await tab.open(f"http://{served.address}/?service={names[number]}")
+            await tab.until("list.revealed && !$('rows').querySelector('[data-name=\"\"]')")
+            await tab.value("render(); render()")
+            await shows_selected(tab, names[number])
+
+
+async def test_the_screen_readers_status_follows_a_problem_that_gets_worse(tmp_path):
+    views = Shop()
+    fjord = views.status_document["peers"][0]
+    fjord["last_beat_age_seconds"] = 3.0
+    async with page_of(views, tmp_path) as (tab, _):
+        await tab.until("$('said').textContent.includes('heartbeats are late')")
+        fjord["last_beat_age_seconds"] = 9.0
+        await tab.until("$('verdict').className == 'bad' && !$('sentence').innerText.match('late')")
+        await tab.until("!$('sentence').textContent.includes('silent for')")
+        await tab.until("$('said').textContent.startsWith($('sentence').textContent)", 5)
+
+
+async def test_the_header_is_not_green_while_a_cluster_has_not_answered(tmp_path):
+    views = Shop()
+    views.unlinked = {"tundra"}
+    async with page_of(views, tmp_path) as (tab, _):
+        await shows(tab, "#partial", "No answer from tundra")
+        assert await text_of(tab, "#sentence") == "The clusters that answered report no fault."
+        assert not await tab.value("document.title.startsWith('✓')")
+        views.unlinked = set()
+        await tab.until(GOOD)
+
+
+@pytest.mark.parametrize(
+    ("has_causes", "expected"),
+    [
+        (True, ["2 services for 1 m 40 s", "shop/pay for 5.0 s", "shop/cart for 10 s"]),
+        (False, ["3 services for 1 m 40 s"]),
+    ],
+    ids=["by cause", "by time, for an agent that names no causes"],
+)
+async def test_the_timeline_groups_the_routes_of_overlapping_faults(tmp_path, has_causes, expected):
+    def route(service, start, end, *causes):
+        times = {"at": f"{start}000000000", "until": f"{end}000000000", "first": False}
+        change = {"output": "global", "outcome": "failover", "shadow": False}
+        about = {"service": f"shop/{service}", "message": "<b id=no>moved</b>"}
+        return times | change | about | ({"causes": causes} if has_causes else {})
+
+    routes = [
+        route("cart", 100, 130, "fjord"),
+        route("cart", 130, 140, "fjord", "tundra"),
+        route("cart", 140, 200, "fjord"),
+        route("pay", 110, 115, "mesa"),
+        route("search", 103, 190, "fjord"),
+    ]
+    views = Shop()
+    record = views.past_routes(0, "") | {"items": routes, "now": "300000000000"}
+    views.past_routes = lambda *_: record
+    async with page_of(views, tmp_path) as (tab, _):
+        await shows(tab, "#events", "<b id=no>moved</b>", 15)
+        titles = "[...$('events').querySelectorAll('summary')].map((title) => title.textContent)"
+        assert [title.split(":")[0] for title in reversed(await tab.value(titles))] == expected

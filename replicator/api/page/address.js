@@ -8,6 +8,7 @@ const view = {
   output: "", // which of the service's routes the map shows
   explain: "", // the service's panel is open, as seen in this cluster
   cluster: "", // this cluster's panel is open
+  clients: "", // the cluster whose clients the timeline covers; if empty, this one
 };
 
 function readAddress() {

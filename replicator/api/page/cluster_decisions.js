@@ -17,9 +17,12 @@ async function copyCommand(event) {
   copiedCommand = shown.textContent;
 }
 
+/** Says how far a drain has come, in words that its author can follow. */
+const drainText = (drain) => (drain.evacuated ? `${drainState(drain)}; requested` : drainState(drain));
+
 function renderDecision(decision) {
   const { kind, cluster, service } = decision;
-  const state = kind === "drain" ? drainState(decision) : `weight ${decision.setting}%, set`;
+  const state = kind === "drain" ? drainText(decision) : `weight ${decision.setting}%, set`;
   const subject = service ? `${service}: ${state}` : sentence(state);
   const until = decision.ends ? ` until ${moment(nanotime(decision.ends))}` : "";
   const reason = decision.reason ? `: ${decision.reason}` : "";

@@ -33,14 +33,16 @@ function clusterState(name) {
   const lacksPods = Boolean(part) && !part.ready;
   const reports = reportsAbout(name), path = pathOf(name);
   const reporters = listed(statuses().map((status) => status.agent.cluster));
-  const evacuations = notices().filter((notice) => notice.about === name && leavesClients(notice));
+  const isUnheard = !statuses().some((status) => status.agent.cluster === name);
+  const evacuations = notices().filter((notice) => notice.about === name && (leavesClients(notice) || notice.isUnconfirmed));
   return make("div", { id: "reports" },
     paragraph(`State: ${state.text}.`, state.bad ? "bad" : ""),
     route && paragraph(`Traffic for ${view.service}: ${trafficText(traffic)}.`, lacksPods ? "bad" : ""),
     path && paragraph(`Data path: ${pathState(path)}${path.detail ? ` (${path.detail})` : ""}.`),
     ...evacuations.map((notice) => paragraph(`${notice.message}.`)),
     ...renderReports(reports),
-    !reports.length && !lacksPods && paragraph(`No fault in this cluster is reported by ${reporters}.`));
+    !reports.length && !lacksPods && paragraph(`No fault in this cluster is reported by ${reporters}.`),
+    isUnheard && paragraph("Its own agent has not answered, so faults that only it can see are missing.", "quiet"));
 }
 
 function clusterPanel(name) {

@@ -55,7 +55,7 @@ function layOut(names) {
   map.wires = draw(svg, "g", {});
   const flows = draw(svg, "g", {});
   const dense = names.length > DENSE;
-  svg.setAttribute("viewBox", `0 0 780 ${dense ? spanOf(names) + 102 : 402}`);
+  svg.setAttribute("viewBox", `0 0 780 ${dense ? spanOf(names) + 102 : 414}`);
   svg.classList.toggle("dense", dense);
   svg.parentNode.classList.toggle("unmapped", names.length > MAX_MAPPED);
   for (const name of names) {

@@ -2,7 +2,7 @@
 "use strict";
 
 const TRACED = ["services_affected", "clients_without_endpoints", "service_warning"];
-const TITLE_MARKS = { good: "✓ ", warning: "! ", bad: "✗ ", waiting: "" };
+const TITLE_MARKS = { good: "✓ ", warning: "! ", bad: "✗ ", partial: "", waiting: "" };
 
 const isExclusion = (finding) => finding.code === "cluster_excluded";
 const leavesClients = (notice) => isExclusion(notice) && Boolean(notice.services);
@@ -18,7 +18,7 @@ function notices() {
       if (!first || knowsMore) byKey.set(notice.key, { ...notice, by });
     }
   }
-  return [...byKey.values()];
+  return [...byKey.values()].map(withDoubt);
 }
 
 /** Returns a notice or a finding as a headline with the sentences that follow it. */
@@ -43,19 +43,20 @@ function describeCause(cause) {
   const subject = ownProblem ? `In ${cause.subject}` : namesServices ? cause.subject : sentence(cause.subject);
   const since = cause.since ? `Since ${moment(nanotime(cause.since))}` : "";
   return {
-    key: [cause.scope, cause.clusters, cause.scope === "agent" ? cause.code : "", namesServices ? cause.message : ""].join(),
+    key: [cause.scope, cause.clusters, cause.parts, cause.scope === "agent" ? cause.code : "", namesServices ? cause.message : ""].join(),
     headline: `${subject}: ${cause.message}`,
     rest: [since, sentence(cause.impact), ...cause.details.map(detail), sentence(cause.cure)],
   };
 }
 
 /** Returns the headline and subtitle when there are no findings. */
-function healthyVerdict({ agent, clusters, converged }) {
+function healthyVerdict({ agent, clusters, converged }, { unchecked }) {
   if (isStandby()) {
     const advice = "open its page for details. Its pod has the label `replicator.dev/role=leader`";
     const cure = agent.lease_holder ? `Instance ${agent.lease_holder} is the leader; ${advice}.` : "No leader is elected yet.";
     return { state: "waiting", headline: "This agent is on standby.", cure }; // it knows nothing of the clusters
   }
+  if (unchecked.length) return { state: "partial", headline: "The clusters that answered report no fault." };
   const headline = converged && clusters.length > 1 ? `All ${clusters.length} clusters are in sync.` : "No faults found so far.";
   return { state: "good", headline };
 }
@@ -80,10 +81,12 @@ function verdict() {
   const rest = [...ranked.slice(1), ...noted.filter((notice) => !moving.includes(notice)).map(describeNotice)];
   const more = rest.map((problem) => sentences([problem.headline, ...problem.rest]));
   if (ranked.length) {
-    const key = ranked.map((problem) => problem.key).join();
-    return { state: faults.length ? "bad" : "warning", headline: `${ranked[0].headline}.`, cure: sentences(ranked[0].rest), more, key };
+    const state = faults.length ? "bad" : "warning";
+    // A headline's counts and ages change all the time, but new words are a new problem.
+    const key = [state, ranked[0].headline.replace(/[\d.]+( (ms|s|m|h|d)\b)?\s*/g, ""), ...ranked.map((problem) => problem.key)].join();
+    return { state, headline: `${ranked[0].headline}.`, cure: sentences(ranked[0].rest), more, key };
   }
-  if (diagnosis) return { ...healthyVerdict(known.status), more };
+  if (diagnosis) return { ...healthyVerdict(known.status, diagnosis), more };
   return { state: "waiting", headline: known.causes.error ? `There is no diagnosis: ${known.causes.error}.` : "Loading …" };
 }
 

@@ -51,9 +51,12 @@ on($("output"), "change", () => visit({ output: $("output").value }));
 on($("map"), "click", openCluster);
 on($("clusters"), "click", openCluster);
 on($("where"), "change", () => adjustView({ explain: $("where").value }));
+on($("clients"), "change", () => visit({ clients: $("clients").value }));
+on($("events"), "click", openPastService);
 on($("close"), "click", closePanel);
 on($("detail"), "cancel", closePanel);
 on($("detail"), "click", copyCommand);
+$("happened").addEventListener("toggle", render, { capture: true }); // this event does not bubble
 on(window, "popstate", readAddress);
 on(document, "visibilitychange", () => {
   if (!document.hidden) resumePolling();

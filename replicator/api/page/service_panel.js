@@ -1,4 +1,4 @@
-// A service's panel: its routes, open connections and endpoints, as one cluster's agent sees them.
+// A service's panel: its routes, open connections, history and endpoints, as one cluster's agent sees them.
 "use strict";
 
 const COUNT_POLL_MS = 1000;
@@ -11,6 +11,7 @@ let explanationOfEndpoints = null;
 function servicePanel(cluster) {
   if (serviceMistake()) return { body: [paragraph(serviceMistake(), "bad")] };
   const answer = needExplanation(cluster), { data } = answer;
+  const record = needPastRoutes(cluster);
   if (!data) return { body: [answer.error ? paragraph(`Could not query ${cluster}: ${answer.error}`, "bad") : paragraph("Loading …", "quiet")] };
   const query = new URLSearchParams({ service: view.service, within_ms: COUNT_AGE_MS });
   const count = needOf(cluster, `connections?${query}`, { every: COUNT_POLL_MS });
@@ -20,8 +21,24 @@ function servicePanel(cluster) {
     make("div", { id: "connections" }, ...openConnections(count)),
     ...(data.warnings ?? []).map((text) => paragraph(text, "bad")),
     ...(data.notes ?? []).map((note) => paragraph(`Note: ${note}.`)),
+    renderPast(cluster, record),
   ];
-  return { body, shown: [answer, count], explanation: data };
+  return { body, shown: [answer, count, record], explanation: data };
+}
+
+/** Renders the selected service's changes of route, the latest first. */
+function renderPast(cluster, record) {
+  const routes = record.data?.items.filter((route) => route.service === view.service).reverse() ?? [];
+  const titles = ["From", "Lasted", "Route"].map((text) => make("th", { scope: "col" }, text));
+  const rows = routes.map((route) => {
+    const length = route.outcome === "normal" ? "–" : lasted([route], record.data.now);
+    const cells = [moment(nanotime(route.at)), length, `${routeLabel(route)}: ${route.message}`];
+    return make("tr", { className: OUTCOME_MARKS[route.outcome] ?? "" }, ...cells.map((text) => make("td", {}, text)));
+  });
+  return make("div", { id: "past" },
+    make("h3", {}, "History"),
+    rows.length ? make("table", {}, make("tr", {}, ...titles), ...rows) : record.data && paragraph("No change of route is recorded."),
+    paragraph(recordExtent(cluster, record) || "Loading …", "quiet"));
 }
 
 function openConnections({ data: count, error }) {

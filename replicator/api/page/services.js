@@ -2,7 +2,7 @@
 "use strict";
 
 const SERVICES_POLL_MS = 1000;
-const ROW_HEIGHT = 50; // in pixels, for the rows that do not exist; a long name makes its own row taller
+const ROW_HEIGHT = 50; // in pixels, of a row that has not been measured; wrapped text makes it taller
 const RENDERED_ROWS = 80;
 const OVERSCAN = 20; // rendered rows above the visible ones
 const FETCHED_ROWS = 100; // in one request
@@ -13,16 +13,39 @@ const list = {
   isEmpty: false, // the agent has answered that nothing matches
   affected: 0,
   rows: new Map(), // index -> service, for the fetched ones
+  heights: new Map(), // index -> pixels, for the rows that have been rendered
   target: null, // the index to select once its row has been fetched
   revealed: "", // the selected service that the list has scrolled to
 };
 
 const selectedIndex = () => [...list.rows].find(([, service]) => nameOf(service) === view.service)?.[0];
 
-/** Returns the index of the first rendered row. */
-function firstRendered() {
-  const above = Math.floor($("services").scrollTop / ROW_HEIGHT) - OVERSCAN;
-  return Math.max(0, Math.min(above, list.total - RENDERED_ROWS));
+const heightOf = (index) => list.heights.get(index) ?? ROW_HEIGHT;
+
+/** Returns the height of the rows above an index. A row keeps its height when it is no longer rendered. */
+function offsetOf(index) {
+  let offset = 0;
+  for (let above = 0; above < index; above++) offset += heightOf(above);
+  return offset;
+}
+
+/** Returns the index of the first row that begins in view. */
+function firstVisible() {
+  let index = 0;
+  for (let hidden = $("services").scrollTop; hidden > 0; index++) hidden -= heightOf(index);
+  return index;
+}
+
+const firstRendered = () => Math.max(0, Math.min(firstVisible() - OVERSCAN, list.total - RENDERED_ROWS));
+
+function renderRows(start) {
+  const end = Math.max(start, Math.min(start + RENDERED_ROWS, list.total));
+  const indexes = Array.from({ length: end - start }, (_, number) => start + number);
+  $("rows").style.paddingBlock = `${offsetOf(start)}px ${Math.max(0, offsetOf(list.total) - offsetOf(end))}px`;
+  patch($("rows"), indexes.map((index) => serviceRow(list.rows.get(index), index, list.total)));
+  for (const index of indexes.filter((fetched) => list.rows.has(fetched))) {
+    list.heights.set(index, $(`service-${index}`).getBoundingClientRect().height);
+  }
 }
 
 function needServices(parameters) {
@@ -64,18 +87,21 @@ function resolveSelection() {
   }
 }
 
-/** Scrolls the list, but not the page, to a newly selected row. */
-function revealSelection(row) {
+/**
+ * Scrolls the list, but not the page, to a newly selected row. Scrolling renders other rows, whose
+ * heights move it again, so this continues until it is in view and the rows around it `areSettled`.
+ */
+function revealSelection(row, areSettled) {
   if (list.revealed === view.service) return;
   const box = $("services");
   if (!row) {
     const index = locateSelection();
-    if (index !== undefined) box.scrollTop = index * ROW_HEIGHT; // the row is then fetched and rendered
+    if (index !== undefined) box.scrollTop = offsetOf(index); // the row is then fetched and rendered
     return;
   }
-  list.revealed = view.service;
-  const outer = box.getBoundingClientRect(), inner = row.getBoundingClientRect();
+  const outer = box.getBoundingClientRect(), inner = row.getBoundingClientRect(), before = box.scrollTop;
   box.scrollTop += Math.min(inner.top - outer.top, Math.max(0, inner.bottom - outer.bottom));
+  if (areSettled && Math.abs(box.scrollTop - before) < 1) list.revealed = view.service;
 }
 
 function countText(answer) {
@@ -87,17 +113,15 @@ function countText(answer) {
 function showServices() {
   const box = $("services"), filter = JSON.stringify([view.search, view.affected, isLeading()]);
   if (filter !== list.filter) {
-    Object.assign(list, { filter, total: 0, isEmpty: false, target: null, revealed: "" });
+    Object.assign(list, { filter, total: 0, heights: new Map(), isEmpty: false, target: null, revealed: "" });
     box.scrollTop = 0;
   }
   const start = firstRendered();
   const shown = readServices(start);
   resolveSelection();
-  const count = Math.max(0, Math.min(RENDERED_ROWS, list.total - start));
-  $("rows").style.paddingBlock = `${start * ROW_HEIGHT}px ${Math.max(0, list.total - start - count) * ROW_HEIGHT}px`;
-  patch($("rows"), Array.from({ length: count }, (_, number) => serviceRow(list.rows.get(start + number), start + number, list.total)));
+  renderRows(start);
   const row = $(`service-${selectedIndex()}`);
-  revealSelection(row);
+  revealSelection(row, start === firstRendered() && shown.every((answer) => answer.data || answer.error));
   box.setAttribute("aria-activedescendant", row?.id ?? "");
   if ($("search").value !== view.search) $("search").value = view.search;
   $("affected").checked = Boolean(view.affected);
@@ -110,7 +134,7 @@ function showServices() {
 function selectIndex(index) {
   if (!list.total) return;
   list.target = Math.max(0, Math.min(index, list.total - 1));
-  if (!$(`service-${list.target}`)) $("services").scrollTop = list.target * ROW_HEIGHT;
+  if (!$(`service-${list.target}`)) $("services").scrollTop = offsetOf(list.target);
 }
 
 /** Opens the selected service's panel. During a search, that waits for the search's result. */
@@ -122,7 +146,7 @@ function pressedInList(event) {
   const box = $("services"), page = Math.floor(box.clientHeight / ROW_HEIGHT);
   const moves = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page };
   const from = list.target ?? selectedIndex();
-  if (event.key in moves) selectIndex(from === undefined ? Math.ceil(box.scrollTop / ROW_HEIGHT) : from + moves[event.key]);
+  if (event.key in moves) selectIndex(from === undefined ? firstVisible() : from + moves[event.key]);
   else if (event.key === "Enter") explainSelected();
   else if (event.currentTarget === box && event.key === "Home") selectIndex(0);
   else if (event.currentTarget === box && event.key === "End") selectIndex(list.total);

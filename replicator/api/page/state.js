@@ -92,11 +92,3 @@ function restrictionsOf(cluster) {
 }
 
 const drainOf = (cluster) => restrictionsOf(cluster).find((decision) => decision.kind === "drain" && !decision.service);
-
-/** Says how far a drain goes. Each agent knows only whether its own clients have moved. */
-function drainState({ evacuated, cluster, service }) {
-  if (!evacuated) return "drained";
-  const reported = statuses().flatMap((status) => status.routing?.restrictions ?? []);
-  const isPartial = reported.some((row) => row.cluster === cluster && row.service === service && row.staying?.count);
-  return isPartial ? "partly evacuated" : "evacuated";
-}

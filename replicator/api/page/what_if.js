@@ -15,7 +15,8 @@ function whatIf(cluster) {
   const parts = shown.map(({ data, error }, number) => {
     const name = clients[number];
     const waiting = error ? paragraph(`Could not check ${name}: ${error}`, "bad") : paragraph(`Checking ${name} …`, "quiet");
-    const part = make("div", { "data-key": name }, ...(data ? renderImpact(cluster, name, data) : [waiting]));
+    const part = make("div", { "data-key": name }, ...(data ? renderImpact(cluster, name, data) : [waiting]),
+      data?.leftBehind.length && paragraph(`Clients of ${listed(data.leftBehind)} in ${name} may still have open connections to ${cluster}, which their route has left.`));
     part.className = part.querySelector(".bad") ? "urgent" : "";
     return part;
   });
@@ -38,7 +39,14 @@ async function loadImpact(path) {
   const order = Object.keys(EFFECTS);
   const turns = turnsOf(items, (row) => `${row.effect} ${row.namespace}`);
   items.sort((a, b) => order.indexOf(a.effect) - order.indexOf(b.effect) || turns.get(a) - turns.get(b));
-  return { items, automatic: page.automatic };
+  return { items, automatic: page.automatic, leftBehind: await loadLeftBehind(path) };
+}
+
+/** Names the services whose routes have left the cluster in question, but whose connections may not have. */
+async function loadLeftBehind(impactPath) {
+  const count = await request(`${impactPath.replace("impact?", "connections?")}&within_ms=${COUNT_AGE_MS}`);
+  const rows = [...count.items.filter((row) => row.left), ...(count.former_routes ?? [])];
+  return [...new Set(rows.map((row) => row.service))].sort();
 }
 
 // Numbers each row within its group, so that sorting by that number lets the groups take turns.

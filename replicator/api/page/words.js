@@ -10,6 +10,14 @@ function age(seconds) {
   return seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;
 }
 
+/** Formats a length of time as `replicator history` does, in two units. */
+function duration(seconds) {
+  const [days, hours, minutes] = [86400, 3600, 60].map((unit) => Math.floor(seconds / unit));
+  if (days) return `${days} d ${hours % 24} h`;
+  if (hours) return `${hours} h ${minutes % 60} m`;
+  return minutes ? `${minutes} m ${Math.floor(seconds % 60)} s` : age(seconds);
+}
+
 const secondsSince = (at) => (Date.now() - at) / 1000;
 const nanotime = (text) => Number(BigInt(text) / 1000000n);
 
