@@ -274,6 +274,13 @@ class SliceOwner:
     """The value of :data:`ANNOTATION_NAME_HOLDERS`, for the next agent."""
     names_nodes: bool = False
     """Local endpoints get a ``nodeName``, without which the traffic policy Local finds none."""
+    is_file: bool = False
+    """The slices go to a directory, where no Service proxy reads them."""
+
+    @property
+    def has_cluster_ip(self) -> bool:
+        """Whether a Service proxy sends clients to the endpoints."""
+        return self.proxied is not None and not self.headless and not self.is_file
 
     def keeps_hostnames(self, cluster: str) -> bool:
         """Whether the endpoints of ``cluster`` get per-pod DNS names.

@@ -14,16 +14,17 @@ from clusters.multicluster.offer import HEADLESS
 from clusters.names import exporters_since, source_cluster_of
 from clusters.reading.objects import read_ports
 from clusters.runtime.json_values import mapping
+from clusters.slices.observed import recorded_ports
 
 
 def as_written(merged: Merged, observed: Manifest, slices: Sequence[Manifest]) -> Merged:
     """Return ``merged`` with the type and ports of the existing import, which has ``slices``."""
     spec = mapping(observed.get("spec"))
-    ports = _ports_of(spec)
+    ports = read_ports(spec.get("ports") or None, "", []) or ()
     served = {
         (source_cluster_of(manifest), port.name)
         for manifest in slices
-        for port in _ports_of(manifest)
+        for port in recorded_ports(manifest, []) or ()
     }
     # The ports of the first export win whatever the unknown exports declare.
     first = merged.offers.get(next(iter(exporters_since(observed)), ""))
@@ -38,10 +39,6 @@ def as_written(merged: Merged, observed: Manifest, slices: Sequence[Manifest]) -
     }
     decider = replace(merged.decider, headless=spec.get("type") == HEADLESS)
     return replace(merged, decider=decider, ports=ports, stand_ins=stand_ins)
-
-
-def _ports_of(holder: Manifest) -> tuple[Port, ...]:
-    return read_ports(holder.get("ports") or None, "", []) or ()
 
 
 def _successors(written: Sequence[Port], offered: Sequence[Port]) -> Iterator[tuple[Port, Port]]:

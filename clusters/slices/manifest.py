@@ -14,6 +14,11 @@ kube-proxy keeps one arbitrary entry per address and port, so a turned-off copy 
 is in use moves from ``endpoints`` to the ``replicator.dev/omitted`` annotation. So do the endpoints
 of a forbidden cluster, unready ones too, because Envoy's panic mode ignores conditions. A slice
 records at most 250 addresses there, to stay within the size limit for annotations.
+
+A Service proxy can keep a UDP flow on any listed backend, and reset the TCP connections of one that
+is no longer listed. A slice with both protocols therefore keeps its addresses while none is in use,
+and moves only its UDP ports to an annotation. Separate slices for UDP would do that too, but Cilium
+loses a backend that passes from one slice to another, as it would in an upgrade and a rollback.
 """
 
 import re
@@ -72,6 +77,7 @@ from clusters.slices import published
 from clusters.slices.published import (
     ANNOTATION_FORMAT,
     ANNOTATION_PUBLISHED,
+    ANNOTATION_UDP_PORTS,
     ANNOTATION_ZONES,
     FALLBACK_CONDITIONS,
 )
@@ -87,9 +93,12 @@ OWN_ANNOTATIONS = (
     ANNOTATION_LAST_VALID,
     ANNOTATION_MOVING,
     ANNOTATION_NAME_HOLDERS,
+    ANNOTATION_UDP_PORTS,
     ANNOTATION_ZONES,
 )
 ORDER = attrgetter("order")
+_READY = attrgetter("ready")
+_SERVING = attrgetter("serving")
 _MAX_POD_BYTES = 128 * 1024
 """Half of the 256 KiB that Kubernetes allows for all annotations of an object."""
 _NAME_PART = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?", re.ASCII)
@@ -277,6 +286,15 @@ class Desired:
     units: tuple[Unit, ...]
     belonging: SliceOwner = NOWHERE
 
+    def unlisted_ports(self) -> list[Port]:
+        """Return the UDP ports if the slice also has others, and no endpoint is in use."""
+        ports = self.ports or ()
+        udp = [port for port in ports if port.protocol == "UDP"]
+        if not udp or udp == list(ports) or not self.belonging.has_cluster_ip:
+            return []
+        is_in_use = any(map(_READY, self.units)) or any(map(_SERVING, self.units))
+        return [] if is_in_use else udp
+
     def labels(self) -> dict[str, str]:
         labels = {LABEL_MANAGED_BY: MANAGED_BY, LABEL_SOURCE_CLUSTER: self.group.cluster}
         if not self.belonging.is_global:
@@ -301,7 +319,11 @@ class Desired:
         zones = {unit.addresses[0]: unit.zone for unit in self.units if unit.zone}
         if with_zones and (text := published.encode_zones(zones)):
             by_key[ANNOTATION_ZONES] = text
-        by_key[ANNOTATION_FORMAT] = self._format(has_zones=ANNOTATION_ZONES in by_key)
+        if unlisted := self.unlisted_ports():
+            by_key[ANNOTATION_UDP_PORTS] = compact_json(list(map(_port_manifest, unlisted)))
+            by_key[ANNOTATION_FORMAT] = published.FORMAT_2_2
+        else:
+            by_key[ANNOTATION_FORMAT] = self._format(has_zones=ANNOTATION_ZONES in by_key)
         if self.belonging.name_holders:
             by_key[ANNOTATION_NAME_HOLDERS] = self.belonging.name_holders
         if self.belonging.last_valid:
@@ -324,7 +346,8 @@ class Desired:
 
     def manifest(self, name: str = "") -> Manifest:
         """Render the slice. ``name`` saves computing the name again."""
-        ports = None if self.ports is None else [_port_manifest(port) for port in self.ports]
+        unlisted = self.unlisted_ports()
+        ports = [_port_manifest(port) for port in self.ports or () if port not in unlisted]
         metadata: Manifest = {
             "name": name or self.belonging.slice_name(self.service, self.group, self.shard),
             "namespace": self.service.namespace,
@@ -338,7 +361,7 @@ class Desired:
             "kind": "EndpointSlice",
             "metadata": metadata,
             "addressType": self.group.family,
-            "ports": ports,
+            "ports": None if self.ports is None else ports,
             "endpoints": [
                 unit.listed() for unit in sorted(self.units, key=ORDER) if not unit.omitted
             ],

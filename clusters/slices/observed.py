@@ -16,6 +16,7 @@ from clusters.immutable import immutable
 from clusters.model import (
     Endpoint,
     Manifest,
+    Port,
     PortSet,
     Skipped,
 )
@@ -41,11 +42,13 @@ from clusters.slices.manifest import ORDER, OWN_ANNOTATIONS, OWN_LABELS, Desired
 from clusters.slices.published import (
     ANNOTATION_FORMAT,
     ANNOTATION_PUBLISHED,
+    ANNOTATION_UDP_PORTS,
     ANNOTATION_ZONES,
 )
 from clusters.target_ref import read_target_ref
 
 _NEVER_WRITTEN = ("zone", "hints", "deprecatedTopology")
+_WITH_NODES = published.FORMAT_2_1, published.FORMAT_2_2
 _POD = attrgetter("pod")
 
 
@@ -122,7 +125,7 @@ def _managed_metadata(manifest: Manifest, part: str, names: tuple[str, ...]) -> 
 def observe(manifest: Manifest) -> Observed:
     """Parse a managed slice. Invalid content is flagged in the result and never raises."""
     faults: list[Skipped] = []
-    ports = read_ports(manifest.get("ports") or None, "", faults)
+    ports = recorded_ports(manifest, faults)
     endpoints = manifest.get("endpoints") or []
     omitted = _decoded(manifest, ANNOTATION_OMITTED, list)
     pods = _decoded(manifest, ANNOTATION_PODS, dict) if endpoints or omitted else {}
@@ -130,7 +133,7 @@ def observe(manifest: Manifest) -> Observed:
     zones = _decoded(manifest, ANNOTATION_ZONES, dict) if endpoints or omitted else {}
     family = manifest.get("addressType")
     listed = endpoints if isinstance(endpoints, list) else []
-    has_nodes = text_of(manifest, "annotations", ANNOTATION_FORMAT) == published.FORMAT_2_1
+    has_nodes = text_of(manifest, "annotations", ANNOTATION_FORMAT) in _WITH_NODES
     read = partial(
         _read_unit, pods=pods, off=off, zones=published.decode_zones(zones), has_nodes=has_nodes
     )
@@ -147,6 +150,18 @@ def observe(manifest: Manifest) -> Observed:
         units=tuple(unit for unit in units if unit is not None),
         needs_repair=bool(faults) or listed is not endpoints or not all(units),
     )
+
+
+def recorded_ports(manifest: Manifest, faults: list[Skipped]) -> PortSet:
+    """Return the ports of a slice, including the UDP ports that it does not list."""
+    listed = read_ports(manifest.get("ports") or None, "", faults)
+    # After a rollback, the previous release keeps the annotation, but not the format.
+    if not listed or text_of(manifest, "annotations", ANNOTATION_FORMAT) != published.FORMAT_2_2:
+        return listed
+    unlisted = read_ports(_decoded(manifest, ANNOTATION_UDP_PORTS, list) or None, "", faults) or ()
+    if not set(listed).isdisjoint(unlisted):
+        faults.append(Skipped("listed_udp_port", ""))
+    return tuple(sorted({*listed, *unlisted}, key=Port.sort_key))
 
 
 def _with_omitted(listed: list[Unit | None], omitted: list[Unit | None]) -> list[Unit | None]:

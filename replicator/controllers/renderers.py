@@ -113,6 +113,7 @@ class ObjectRenderer:
                 remote_hostnames=names_remote_pods(view.local, Output.GLOBAL),
                 name_holders=view.name_holders,
                 names_nodes=view.local.global_service.node_local,
+                is_file=self._files,
             )
             writes = self._slices(routed, Output.GLOBAL, global_slices, belonging)
         else:

@@ -56,7 +56,8 @@ def allows_fallback(local: LocalService, output: Output) -> bool:
     if output is not Output.GLOBAL or service is None or not service.selects or service.headless:
         return False
     # kube-proxy keeps a UDP flow on any serving endpoint, so it would never return from a fallback.
-    return all(port.protocol != "UDP" for port in service.ports)
+    # Only the other ports get one.
+    return not service.ports or any(port.protocol != "UDP" for port in service.ports)
 
 
 def applicable_policy(

@@ -14,12 +14,13 @@ TCP, UDP, MIXED = ["http/TCP"], ["dns/UDP"], ["http/TCP", "dns/UDP"]
 NEVER = {"replicator.dev/close-connections-after": "never"}
 
 
-def listed(agents):
+def listed(agents, protocol=None):
     """Return the clusters that have an address in cart's slices, whatever its conditions."""
     return {
         cluster_at(agents, endpoint["addresses"][0])
         for manifest in agents.stores["fjord"].list("EndpointSlice")
         if manifest["metadata"]["labels"]["kubernetes.io/service-name"] == "cart"
+        if protocol is None or any(port["protocol"] == protocol for port in manifest["ports"])
         for endpoint in manifest["endpoints"] or ()
     }
 
@@ -52,26 +53,24 @@ def drop_pods(agents, cluster):
 
 
 @pytest.mark.parametrize(
-    ("ports", "policy", "expected"),
+    ("ports", "policy", "tcp", "udp"),
     [
-        (UDP, {}, NORTH),
-        (UDP, NEVER, NORTH),
-        (MIXED, {}, NORTH),
-        (MIXED, NEVER, BOTH),
-        (TCP, {}, BOTH),
+        (UDP, {}, set(), NORTH),
+        (UDP, NEVER, set(), NORTH),
+        (MIXED, {}, BOTH, NORTH),
+        (MIXED, NEVER, BOTH, NORTH),
+        (TCP, {}, BOTH, set()),
     ],
 )
 @in_virtual_time
-async def test_a_drain_removes_an_address_only_for_the_sake_of_udp(
-    tmp_path, monkeypatch, ports, policy, expected
-):
+async def test_a_drain_removes_only_udp_backends(tmp_path, monkeypatch, ports, policy, tcp, udp):
     async with clusterset(tmp_path, monkeypatch, policy, ports=ports) as agents:
         await agents.decide("fjord", "drain", "west", "drained")
         await agents.clock.sleep(15)
-        assert listed(agents) == expected
+        assert (listed(agents, "TCP"), listed(agents, "UDP")) == (tcp, udp)
         await agents.decide("fjord", "drain", "west", "undrained")
         await agents.clock.sleep(2)
-        assert listed(agents) == BOTH
+        assert listed(agents, "UDP" if udp else "TCP") == BOTH
 
 
 @pytest.mark.parametrize(("ports", "expected"), [(UDP, NORTH), (MIXED, BOTH)])
@@ -87,14 +86,14 @@ async def test_an_unready_pod_stays_listed_if_it_can_have_connections(tmp_path, 
 async def test_a_new_leader_without_peers_fails_over_to_an_omitted_reserve(tmp_path):
     order = {"replicator.dev/failover": "north,west"}
     async with clusterset(tmp_path, policy=order, ports=MIXED) as agents:
-        assert listed(agents) == NORTH
+        assert listed(agents, "UDP") == NORTH
         await agents.stop()
         shutil.rmtree(tmp_path / "fjord/state")
         await agents.start("fjord")
         await agents.clock.sleep(15)
         drop_pods(agents, "north")
         await agents.clock.sleep(10)
-        assert listed(agents) == {"west"}
+        assert listed(agents, "UDP") == {"west"}
 
 
 @in_virtual_time

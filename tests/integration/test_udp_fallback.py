@@ -7,17 +7,19 @@ from tests.integration.client_view import SOURCE_CLUSTER, on_api_servers
 
 
 def serving_in_west(agents):
-    return any(
-        endpoint["conditions"]["serving"]
+    """Return the protocols for which kube-proxy could use west."""
+    return {
+        port["protocol"]
         for manifest in agents.stores["fjord"].list("EndpointSlice")
         if manifest["metadata"]["labels"].get(SOURCE_CLUSTER) == "west"
-        for endpoint in manifest["endpoints"]
-    )
+        if any(endpoint["conditions"]["serving"] for endpoint in manifest["endpoints"])
+        for port in manifest["ports"]
+    }
 
 
 @pytest.mark.parametrize(
     ("ports", "has_fallback"),
-    [(["stats/UDP"], False), (["http/TCP", "stats/UDP"], False), (["http/TCP"], True)],
+    [(["stats/UDP"], False), (["http/TCP", "stats/UDP"], True), (["http/TCP"], True)],
 )
 @in_virtual_time
 async def test_remote_pods_stop_serving_udp_once_the_local_pod_is_back(
@@ -28,7 +30,7 @@ async def test_remote_pods_stop_serving_udp_once_the_local_pod_is_back(
         agents.deploy("west", ports=ports)
         agents.deploy("fjord", ports=ports, pod="unready")
         await agents.settle(15)
-        assert serving_in_west(agents)
+        assert serving_in_west(agents) == {port.partition("/")[2] for port in ports}
         agents.deploy("fjord", ports=ports)
         await agents.clock.sleep(15)
-        assert serving_in_west(agents) == has_fallback
+        assert serving_in_west(agents) == ({"TCP"} if has_fallback else set())

@@ -1,7 +1,7 @@
-"""Guarantee 4: dead connections are closed, and working ones only as an operator asked.
+"""Guarantee 4: no connection outlives its route by more than its delay, or is closed earlier.
 
 Node agents close dead connections within 10 s of the failover, or within 30 s of a later failure,
-and drained ones within 10 s of their delay. Connections may stay open after a port has changed.
+and working ones within 10 s of their delay. Connections may stay open after a port has changed.
 """
 
 from math import inf
@@ -9,7 +9,7 @@ from math import inf
 from testbed.world.cluster import cluster_of
 from testbed.world.kubernetes import family_of
 from tests.explorer.oracle.timers import Timers
-from tests.explorer.oracle.truth import REPLICATION_SECONDS
+from tests.explorer.oracle.truth import DECISIONS, REPLICATION_SECONDS
 
 _TEST_SECONDS = 3
 """A connection that was dead this recently may have failed the node agent's test."""
@@ -22,6 +22,13 @@ _PLANNED_SECONDS = 300
 """A planned closing lasts this long."""
 _DRAIN_DELAY = "2s"
 """The closing delay of the action ``drain``."""
+_DEFAULT_SECONDS = 30
+"""The delay if the route has left a whole cluster, and nobody has declared another."""
+
+
+def _has_left(pod, backends):
+    """Whether no new connection goes to a pod's cluster."""
+    return all(cluster_of(address) != pod.cluster for address, _ in backends)
 
 
 class Connections:
@@ -68,8 +75,11 @@ class Connections:
                 if self._timers.held(connection) > bound:
                     self._report("connections/dead-kept", f"{pod} at {connection.flow.backend}")
 
-    def _delay(self, service):
-        delay = self._truth.cluster.annotation(service, "close-connections-after")
+    def _delay(self, pod):
+        truth = self._truth
+        if not self._has_declared_delay(pod):
+            return _DEFAULT_SECONDS
+        delay = truth.cluster.annotation(pod.service, "close-connections-after")
         return float((delay or _DRAIN_DELAY).removesuffix("s"))
 
     def _has_moved(self, connection):
@@ -78,27 +88,49 @@ class Connections:
         if any(truth.is_decided(pod.cluster, pod.service, kind) for kind in ("drain", "close")):
             return True
         off_since = self._off_since.get((pod.service, connection.flow.backend), -inf)
-        return truth.clock.now - off_since <= self._delay(pod.service) + _PLANNED_SECONDS
+        return truth.clock.now - off_since <= self._delay(pod) + _PLANNED_SECONDS
 
     def _follow_request(self, connection, backends):
         truth, pod, backend = self._truth, connection.pod, connection.flow.backend
-        now, seconds = truth.clock.now, self._delay(pod.service)
+        now, seconds = truth.clock.now, self._delay(pod)
         self._requested_at[connection] = now
         if now + 1 >= self._off_since[pod.service, backend] + seconds:
             self._due_at[connection] = now
-        if self._is_drained_in_peace(connection) and self._has_alternative(connection, backends):
+        cause = self._peaceful_cause(connection, backends)
+        if cause and self._has_alternative(connection, backends):
             changed_at = truth.changed_at(pod.service)
             if self._timers.held(connection, changed_at) > seconds + _CLOSING_SECONDS:
-                self._report("connections/drained-kept", f"{pod} at {backend}")
+                self._report(f"connections/{cause}-kept", f"{pod} at {backend}")
 
-    def _is_drained_in_peace(self, connection):
-        """Whether a drain, and no fault, is the reason why a connection's pod is off."""
+    def _peaceful_cause(self, connection, backends):
+        """Return why a connection's pod is off, if that is a drain or the policy and no fault."""
         truth, pod = self._truth, connection.pod
-        return (
-            truth.is_healthy(pod, despite_decisions=True)
-            and truth.share(pod.cluster, pod.service) == 0
-            and not any(self._suspicions.about(name, pod.service) for name in truth.world.clusters)
+        is_suspected = any(
+            self._suspicions.about(name, pod.service) for name in truth.world.clusters
         )
+        if is_suspected or not truth.is_healthy(pod, despite_decisions=True):
+            return ""
+        if truth.share(pod.cluster, pod.service) == 0:
+            return "drained" if self._has_declared_delay(pod) else ""
+        is_decided = truth.is_decided(pod.cluster, pod.service, *DECISIONS)
+        is_known = self._node_was_watched(connection) and not truth.hindrances(
+            pod.cluster, "silence"
+        )
+        return "left" if _has_left(pod, backends) and is_known and not is_decided else ""
+
+    def _node_was_watched(self, connection):
+        """A leader that cannot read the slices does not learn that kube-proxy used a fallback."""
+        truth = self._truth
+        episodes = truth.world.episodes_of(truth.name, "reads")
+        return not any(
+            episode.began_at <= connection.opened_at <= truth.recovered_at(episode)
+            for episode in episodes
+        )
+
+    def _has_declared_delay(self, pod):
+        truth = self._truth
+        delay = truth.cluster.annotation(pod.service, "close-connections-after")
+        return bool(delay) or truth.is_decided(pod.cluster, pod.service, "close")
 
     def _backends(self, connection):
         family = family_of(connection.flow.backend[0])
@@ -128,12 +160,16 @@ class Connections:
         return truth.can_write(service) and not truth.hindrances(truth.name, "orders")
 
     def _is_requested(self, connection, backends):
-        """Whether an operator asked to close the connections of a backend that is off."""
-        truth, cluster, service = self._truth, connection.pod.cluster, connection.pod.service
-        delay = truth.cluster.annotation(service, "close-connections-after")
-        if delay == "never" or not (delay or truth.is_decided(cluster, service, "close")):
+        """Whether a delay, declared or not, applies to a connection whose backend is off."""
+        truth, pod = self._truth, connection.pod
+        cluster, service = pod.cluster, pod.service
+        if truth.cluster.annotation(service, "close-connections-after") == "never":
             return False
-        if all(cluster_of(address) != cluster for address, _ in backends):
+        if not self._has_declared_delay(pod):
+            # A drain and a weight close nothing by themselves, and a terminating pod has its grace.
+            is_moved = truth.share(cluster, service) == 0 and truth.is_in_order(cluster, service)
+            return _has_left(pod, backends) and not is_moved and pod.state != "terminating"
+        if _has_left(pod, backends):
             return True
         # Within a cluster, a new weight moves connections, but scaling does not.
         weights = truth.world.episodes_of(cluster, "weight", service=service)
