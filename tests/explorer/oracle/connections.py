@@ -8,6 +8,7 @@ from math import inf
 
 from testbed.world.cluster import cluster_of
 from testbed.world.kubernetes import family_of
+from testbed.world.schedule import PROFILES
 from tests.explorer.oracle.timers import Timers
 from tests.explorer.oracle.truth import DECISIONS, REPLICATION_SECONDS
 
@@ -113,10 +114,12 @@ class Connections:
         if truth.share(pod.cluster, pod.service) == 0:
             return "drained" if self._has_declared_delay(pod) else ""
         is_decided = truth.is_decided(pod.cluster, pod.service, *DECISIONS)
-        is_known = self._node_was_watched(connection) and not truth.hindrances(
-            pod.cluster, "silence"
-        )
-        return "left" if _has_left(pod, backends) and is_known and not is_decided else ""
+        if is_decided or truth.hindrances(pod.cluster, "silence") or not _has_left(pod, backends):
+            return ""
+        # A working connection is not given up for a remote pod that has never answered a probe.
+        is_home = all(cluster_of(address) == truth.name for address, _ in backends)
+        is_proven = is_home or PROFILES[pod.service].answers_probes
+        return "left" if is_proven and self._node_was_watched(connection) else ""
 
     def _node_was_watched(self, connection):
         """A leader that cannot read the slices does not learn that kube-proxy used a fallback."""

@@ -88,7 +88,9 @@ class Policy:
                 yield "unneeded-used", name, FAILBACK_SECONDS + _FOLLOW_SECONDS
             elif most < min_ready and offer.share == 100 and not offer.clear <= endpoints:
                 yield "needed-unused", name, _FOLLOW_SECONDS
-            elif most < min_ready and self._ignores_weight(service, name, offer, endpoints):
+            elif most < min_ready and self._ignores_weight(
+                service, name, offer, endpoints, backends
+            ):
                 yield "weight-ignored", name, _FOLLOW_SECONDS
 
     def _has_own_port(self, name, service):
@@ -106,12 +108,13 @@ class Policy:
             return inf
         return sum(one.most for one in earlier.values()) / 2
 
-    def _ignores_weight(self, service, name, offer, endpoints):
-        """A weight leaves its share of the endpoints on each port, rounded up."""
+    def _ignores_weight(self, service, name, offer, endpoints, backends):
+        """A weight leaves its share of the endpoints, rounded up, or all if they serve alone."""
         pods = self._truth.world.clusters[name].ready_pods(service)
         if not offer.share or len(offer.clear) != offer.most or len({p.port for p in pods}) > 1:
             return False
-        expected = ceil(len(offer.clear) * offer.share / 100)
+        serves_alone = {cluster_of(address) for address, _ in backends} == {name}
+        expected = ceil(len(offer.clear) * (100 if serves_alone else offer.share) / 100)
         return len(offer.clear & endpoints) != expected
 
     def _offer(self, cluster, service):
