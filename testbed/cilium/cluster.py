@@ -13,7 +13,7 @@ import yaml
 
 from testbed.cilium.api_server import CLUSTER_IP, SYSTEM, ApiServer
 from testbed.cilium.node import Node
-from testbed.cilium.programs import Daemons, cilium_folder, run, shell
+from testbed.cilium.programs import PROJECT, Daemons, cilium_folder, run, shell
 from testbed.cilium.traffic import Pod
 from testbed.kube.api import Object
 from testbed.waiting import wait_for
@@ -104,7 +104,9 @@ class Cluster:
         )
         return address
 
-    def start_agent(self, *, node_agents: bool = False, advertise: str = "pods") -> None:
+    def start_agent(
+        self, *, node_agents: bool = False, advertise: str = "pods", source: Path = PROJECT
+    ) -> None:
         """Start or restart the agent with the chart's settings, but without a standby."""
         kubeconfig = self.api.kubeconfig("replicator", CLUSTER_IP if self.balancing else "")
         config = yaml.safe_load((MESH / self.name / "agent.yaml").read_text()) | {
@@ -116,8 +118,9 @@ class Cluster:
         file = MESH / self.name / "testbed.yaml"
         file.write_text(yaml.safe_dump(config))
         pod, daemon = self.pods["agent"], f"{self.name}-agent"
-        command = sys.executable, "-m", "replicator", "agent", "--config", file
-        self._daemons.start(daemon, *self.node.inside(pod.namespace), *command, POD_IP=pod.address)
+        command = sys.executable, "-P", "-m", "replicator", "agent", "--config", file
+        variables = {"POD_IP": pod.address, "PYTHONPATH": str(source)}
+        self._daemons.start(daemon, *self.node.inside(pod.namespace), *command, **variables)
         self.node.wait_for_page(daemon, pod.namespace, _HEALTH_PORT, "/readyz")
 
     def kill_agent(self) -> None:

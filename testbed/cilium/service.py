@@ -107,13 +107,21 @@ class Service:
 
     def serving_addresses(self) -> set[str]:
         """Return the addresses that the clients' slices list as serving, fallbacks included."""
-        path = f"{_SLICES}?labelSelector=kubernetes.io/service-name={self.name}"
         return {
             endpoint["addresses"][0]
-            for manifest in self._clients.api.call("GET", path)["items"]
+            for manifest in self._slices()
             for endpoint in manifest.get("endpoints") or ()
             if endpoint["conditions"].get("serving")
         }
+
+    def formats(self) -> set[str | None]:
+        """Return the formats of the clients' slices."""
+        annotations = (one["metadata"].get("annotations", {}) for one in self._slices())
+        return {found.get("replicator.dev/format") for found in annotations}
+
+    def _slices(self) -> list[Object]:
+        path = f"{_SLICES}?labelSelector=kubernetes.io/service-name={self.name}"
+        return list(self._clients.api.call("GET", path)["items"])
 
     def reaches(self) -> set[str]:
         """Return the pods or errors that new TCP connections get."""

@@ -6,10 +6,12 @@ from contextlib import ExitStack
 
 import pytest
 
+from deploy.release import Commit, export
 from testbed.cilium.clusterset import Clusterset
 from testbed.cilium.service import Service
 from testbed.cilium.traffic import TIMEOUT, UDP, OpenClient
 from testbed.waiting import wait_for
+from tests.compat.releases import COMMITS, PREVIOUS
 
 pytestmark = pytest.mark.timeout(1800)
 USED_PORTS = range(20000, 20048)
@@ -87,6 +89,45 @@ def test_udp_leaves_a_drained_and_a_dark_cluster(clusterset, here, other, north,
             assert reaches(backup)
 
 
+def test_a_drain_and_a_failback_move_udp_and_keep_tcp(here, other, north, in_north):
+    service, pod = in_north(udp=True), here.pods["client"]
+    with OpenClient(pod, service.tcp) as stream, OpenClient(pod, service.udp, UDP) as datagrams:
+        here.cli("drain north")
+        datagrams.wait_for(f"{other.name}/a", 10)
+        with OpenClient(pod, service.tcp) as later:
+            here.cli("undrain north")
+            datagrams.wait_for("north/a", 20)
+            time.sleep(3)
+            assert (stream.seen, later.seen) == (["north/a"], [f"{other.name}/a"])
+
+
+def test_an_upgrade_and_a_rollback_disturb_no_tcp_or_udp_client(here, other, in_north, tmp_path):
+    previous = export(Commit(COMMITS[PREVIOUS], 0), tmp_path / "previous")
+    here.start_agent(source=previous)
+    service, pod = in_north(udp=True), here.pods["client"]
+    with OpenClient(pod, service.tcp) as stream, OpenClient(pod, service.udp, UDP) as datagrams:
+        for options, has_new_format in [({}, True), ({"source": previous}, False)] * 2:
+            here.start_agent(**options)
+            wait_for(lambda wanted=has_new_format: ("2.2" in service.formats()) == wanted, "slices")
+            time.sleep(PROOF_SECONDS)
+            assert stream.seen == datagrams.seen == ["north/a"]
+            assert pod.reaches(service.udp, UDP, USED_PORTS) == {"north/a"}
+        here.cli("drain north")
+        datagrams.wait_for(f"{other.name}/a", 10)
+        here.cli("undrain north")
+
+
+def test_a_pool_comes_home_without_an_annotation(here, north, deploy):
+    here.start_agent(node_agents=True)
+    service = deploy({here: "", north: "a"})
+    service.wait_for("north/a")
+    with OpenClient(here.pods["client"], service.tcp) as client:
+        service.serve(here, "a")
+        time.sleep(30)
+        assert client.seen == ["north/a"]
+        client.wait_for(f"{here.name}/a", 20)
+
+
 @pytest.mark.parametrize("node_agents", [False, True])
 def test_an_open_connection_leaves_a_dark_cluster(
     clusterset, here, other, north, in_north, node_agents
@@ -150,12 +191,13 @@ def test_a_server_that_two_clusters_list_stays_when_one_withdraws_it(here, other
     service.wait_for("north/a", "north/b", seconds=30)
 
 
-def test_clients_fail_over_without_an_agent(clusterset, here, north, deploy):
+@pytest.mark.parametrize("udp", [False, True], ids=["tcp", "mixed"])
+def test_clients_fail_over_without_an_agent(clusterset, here, north, deploy, udp):
     daemon_set = clusterset.cilium_daemon_set
     with here.api.having(daemon_set):
         here.api.set_status(daemon_set, {"observedGeneration": 1})
         here.start_agent()
-        service = deploy({here: "a", north: "a"})
+        service = deploy({here: "a", north: "a"}, udp=udp)
         wait_for(lambda: north.pods["a"].address in service.serving_addresses(), "the fallback")
         service.wait_for(f"{here.name}/a")
         here.kill_agent()

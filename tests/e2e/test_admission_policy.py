@@ -22,6 +22,7 @@ LABEL = {"metadata": {"labels": {"replicator.dev/role": "leader"}}}
         ("nodeAgent.enabled=true,nodeAgent.admissionPolicy=false", 0),
         ("nodeAgent.enabled=true,config.lease.enabled=false", 0),
         ("nodeAgent.enabled=false", 0),
+        ("nodeAgent.enabled=true,config.target.mode=none", 0),
     ],
 )
 def test_policy_is_rendered_only_when_enabled_and_needed(values, count):

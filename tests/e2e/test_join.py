@@ -12,6 +12,7 @@ import yaml
 from replicator.cli import join
 from testbed.kube import tools
 from testbed.kube.credentials import merge_kubeconfigs
+from testbed.waiting import wait_for
 from tests.replicator.cli.command import run
 from tests.support.kubeconfigs import named_default
 
@@ -21,6 +22,7 @@ from .tunnel import tunnel_to
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300, func_only=True)]
 slow = pytest.mark.slow
+LEVEL = "pod-security.kubernetes.io/enforce"
 
 
 class Clusterset:
@@ -256,3 +258,51 @@ def test_join_takes_two_tunnels_to_one_url_for_two_clusters(clusters, planes):
         clusters.kubeconfig.write_text(json.dumps(config))
         done = clusters.join("east=via-east", "west=via-west")
     assert (done.status, clusters.stored("east"), clusters.stored("west")) == (0, "east", "west")
+
+
+def _level(clusters, context):
+    namespace = json.loads(clusters.admin(context, f"get namespace {clusters.namespace} -o json"))
+    return namespace["metadata"]["labels"].get(LEVEL)
+
+
+def test_join_allows_node_agents_only_in_a_namespace_that_it_creates(clusters):
+    clusters.admin("west", f"create namespace {clusters.namespace}")
+    clusters.admin("west", f"label namespace {clusters.namespace} {LEVEL}=restricted")
+    done = clusters.join("east", "west")
+    assert done.status == 0
+    assert "east: labelled the new namespace" in done.out
+    assert "east would refuse" not in done.err
+    assert "west would refuse the node agents' privileged pods" in done.err
+    assert f"{LEVEL}=privileged" in done.err
+    assert "set nodeAgent.enabled to false" in done.err
+    assert clusters.join("east", "west").status == 0
+    assert [_level(clusters, one) for one in ("east", "west")] == ["privileged", "restricted"]
+
+
+@slow
+def test_join_labels_nothing_without_node_agents(clusters):
+    plain = clusters.other("--clusterset=prod", "--no-node-agents")
+    done = plain.join("east", "west")
+    assert (done.status, "node agents" in done.out + done.err) == (0, False)
+    assert _level(plain, "east") is None
+
+
+@slow
+def test_join_finds_a_policy_that_refuses_node_agents(clusters):
+    name = clusters.namespace
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"]}
+    policy = {
+        "matchConstraints": {"resourceRules": [rule | {"resources": ["pods"]}]},
+        "validations": [{"expression": "!has(object.spec.hostNetwork)", "message": "no host"}],
+    }
+    selector = {"matchLabels": {"kubernetes.io/metadata.name": name}}
+    binding = {"policyName": name, "validationActions": ["Deny"]}
+    binding["matchResources"] = {"namespaceSelector": selector}
+    clusters.admin("east", f"create namespace {name}")
+    account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
+    clusters.admin("east", "apply --filename=-", account)
+    for kind, spec in [("Policy", policy), ("PolicyBinding", binding)]:
+        header = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": name}}
+        manifest = header | {"kind": f"ValidatingAdmission{kind}", "spec": spec}
+        clusters.admin("east", "apply --filename=-", manifest)
+    wait_for(lambda: "no host" in clusters.join("east").err, "the policy's refusal", 30)

@@ -4,6 +4,7 @@ import re
 import time
 
 from testbed.install import outages
+from testbed.install.load import FAILED
 from testbed.install.scenarios import timed
 from testbed.install.stock import servers
 from testbed.install.stock.outages import QUIET
@@ -63,7 +64,10 @@ def follow_a_drain_with_a_closing_delay(site, measured):
 
 
 def follow_a_failback_while_another_service_stays(site, measured):
-    with site.connected(close_after="2s") as clients, site.connected("other") as bystanders:
+    with (
+        site.connected(close_after="2s") as clients,
+        site.connected("other", close_after="never") as bystanders,
+    ):
         start = time.monotonic()
         for service in (SERVICE, "other"):
             servers.add_local_pods(site.local, service)
@@ -71,3 +75,14 @@ def follow_a_failback_while_another_service_stays(site, measured):
         measured.moved(f"Local pods return ({site.path})", clients, start, site.client, worst=22)
         site.wait_for_route(site.client, "other")
         stay_in_north(bystanders)
+
+
+def come_home_by_default(site, measured):
+    with site.connected() as clients:
+        start = time.monotonic()
+        servers.add_local_pods(site.local, SERVICE)
+        clients.settle(site.client)
+        title = f"Local pods return, no annotation ({site.path})"
+        measured.moved(title, clients, start, site.client, worst=50)
+        for name in CLIENTS:
+            assert [one.cluster for one in clients.since(start, name)].count(FAILED) <= 1, name

@@ -1,6 +1,9 @@
 """Which connections of stock clients the node agents close, and which they leave alone."""
 
+import re
+import time
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
@@ -9,7 +12,7 @@ from testbed.install.clusters import NAMESPACE, PORT, RESTRICTED, in_parallel
 from testbed.install.stock import outages as stock_outages
 from testbed.install.stock import servers
 from testbed.install.stock.results import CLIENTS, IDLE_CLIENTS
-from testbed.install.stock.scenarios import Site
+from testbed.install.stock.scenarios import SERVICE, Site
 from testbed.nodes import faults
 from testbed.waiting import wait_for
 
@@ -32,10 +35,46 @@ def site(with_node_agents):
         (open_connections.follow_a_drain_with_a_closing_delay, "west"),
         (open_connections.follow_a_failback_while_another_service_stays, "west"),
         (open_connections.follow_a_failback_while_another_service_stays, "east"),
+        (open_connections.come_home_by_default, "east"),
     ],
 )
 def test_open_connections_to_pod_addresses(with_node_agents, measured, check, client):
     check(Site(with_node_agents, client), measured)
+
+
+def test_pools_leave_unready_local_pods_only_once_none_is_ready(site, measured):
+    with site.connected(), servers.gated_pod(site.local, site.client) as fail_first:
+        servers.add_local_pods(site.local, SERVICE, servers.GATED)
+        time.sleep(QUIET)  # The failback ends.
+        with (
+            site.running(site.client) as clients,
+            servers.gated_pod(site.local, servers.SECOND) as fail_second,
+        ):
+            fail_first()
+            assert clients.watch(40) == all_in(site.client)
+            clients.assert_undisturbed(site.client)
+            start = time.monotonic()
+            fail_second()
+            clients.settle("north")
+            title = "All local pods turn unready, no annotation"
+            measured.moved(title, clients, start, "north", worst=50)
+
+
+def test_pools_leave_a_cluster_that_a_new_failover_list_forbids(site, measured):
+    with site.connected() as clients:
+        start = time.monotonic()
+        failover = f"replicator.dev/failover={site.spare}"
+        site.local.kubectl(servers.SCOPE, "annotate", "--overwrite", "service", SERVICE, failover)
+        clients.settle(site.spare)
+        measured.moved("A new failover list, no annotation", clients, start, site.spare, worst=50)
+
+
+def test_an_idle_node_agent_stays_under_60_mib(site):
+    node_agents.replace(site.local)
+    time.sleep(QUIET)
+    for pod in node_agents.pods(site.local):
+        status = Path(f"/proc/{site.local.pod_pid(NAMESPACE, pod)}/status").read_text()
+        assert int(re.search(r"VmRSS:\s+(\d+) kB", status)[1]) < 60 * 1024
 
 
 def test_a_drain_without_the_flag_closes_only_the_connections_of_a_valid_annotation(site):

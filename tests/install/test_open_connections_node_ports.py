@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_o
         (open_connections.leave_a_dark_region, "west", 6),
         (open_connections.follow_a_drain_with_a_closing_delay, "west", 4),
         (open_connections.follow_a_failback_while_another_service_stays, "east", 6),
+        (open_connections.come_home_by_default, "west", 4),
     ],
 )
 def test_open_connections_to_node_ports(

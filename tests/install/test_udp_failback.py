@@ -26,12 +26,14 @@ while True:
 """
 
 
-def udp_workload(cluster):
+def udp_workload(cluster, other_ports):
     servers = deployment(cluster, "stats", 1)
     command = servers["spec"]["template"]["spec"]["containers"][0]["command"]
     command[command.index(workload.SERVER)] = SERVER
     stats = service("stats", "stats", {"global": "true"})
-    stats["spec"]["ports"][0]["protocol"] = "UDP"
+    [port] = stats["spec"]["ports"]
+    others = [port | {"name": name} for name in other_ports]
+    stats["spec"]["ports"] = [port | {"name": "datagrams", "protocol": "UDP"}, *others]
     return servers, stats
 
 
@@ -46,8 +48,12 @@ def wait_until_only(traffic, cluster):
     wait_for(has_moved, f"replies from {cluster.name} alone")
 
 
-def test_an_open_socket_returns_after_the_only_local_pod_restarts(east, west):
-    with declared(east, *udp_workload(east)), declared(west, *udp_workload(west)):
+@pytest.mark.parametrize("tcp_ports", [[], ["stream"]], ids=["udp", "mixed"])
+def test_an_open_socket_returns_after_the_only_local_pod_restarts(east, west, tcp_ports):
+    with (
+        declared(east, *udp_workload(east, tcp_ports)),
+        declared(west, *udp_workload(west, tcp_ports)),
+    ):
         workload.wait_for_pods(east)
         workload.wait_for_pods(west)
         with sending_datagrams(east, "stats") as traffic:

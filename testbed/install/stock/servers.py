@@ -1,9 +1,11 @@
 """One pod with the servers and one for the clients in each cluster, and their Services."""
 
+import json
 import os
 import signal
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +26,7 @@ PORTS = {
     "redis": 6379,
 }
 _TUNED_PORTS = PORTS | {"http": 9080, "http2": 9081, "grpc": 9082}
+GATED = "gated"
 SECOND = "second"
 """The name with which the pod of :func:`second_pod` replies, instead of its cluster's."""
 _GRACE_SECONDS = 3600
@@ -176,9 +179,9 @@ def sockets(cluster: Cluster) -> set[tuple[str, ...]]:
     return {tuple(line.split()[2:4]) for line in lines if "127.0.0.1" not in line}
 
 
-def add_local_pods(local: Cluster, name: str) -> None:
+def add_local_pods(local: Cluster, name: str, app: str = "servers") -> None:
     """Let a Service select the local servers, which routing sees as the return of its pods."""
-    local.kubectl(SCOPE, "set", "selector", f"service/{name}", "app=servers")
+    local.kubectl(SCOPE, "set", "selector", f"service/{name}", f"app={app}")
 
 
 def cluster_ip(cluster: Cluster, name: str, version: int = 4) -> str:
@@ -209,6 +212,28 @@ def second_pod(cluster: Cluster) -> Iterator[None]:
     try:
         cluster.kubectl(SCOPE, "wait", pod, "--for=condition=Ready", f"--timeout={READY}")
         yield
+    finally:
+        _kill(cluster, pod)
+        cluster.kubectl(SCOPE, "wait", pod, "--for=delete", f"--timeout={READY}")
+
+
+@contextmanager
+def gated_pod(cluster: Cluster, reply: str) -> Iterator[Callable[[], None]]:
+    """Run the servers of the app ``gated``. Yield a function that makes them unready."""
+    template = _deployment(cluster, GATED, _servers(reply))["spec"]["template"]
+    template["metadata"] |= {"name": f"{GATED}-{reply}", "namespace": NAMESPACE}
+    template["spec"]["readinessGates"] = [{"conditionType": GATED}]
+    pod = f"pod/{GATED}-{reply}"
+
+    def set_gate(status: str) -> None:
+        patch = json.dumps({"status": {"conditions": [{"type": GATED, "status": status}]}})
+        cluster.kubectl(SCOPE, "patch", pod, "--subresource=status", f"--patch={patch}")
+        cluster.kubectl(SCOPE, "wait", pod, f"--for=condition=Ready={status}", f"--timeout={READY}")
+
+    cluster.apply({"apiVersion": "v1", "kind": "Pod", **template})
+    try:
+        set_gate("True")
+        yield partial(set_gate, "False")
     finally:
         _kill(cluster, pod)
         cluster.kubectl(SCOPE, "wait", pod, "--for=delete", f"--timeout={READY}")

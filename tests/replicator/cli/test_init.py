@@ -419,3 +419,10 @@ def test_an_unreadable_directory_is_not_reported_as_lost(capsys, unreadable):
     assert done.status == 2
     assert f"{folder / unreadable}/" in done.err
     assert "Permission denied" in done.err
+
+
+@pytest.mark.parametrize(("options", "values"), [((), True), (("--no-node-agents",), None)])
+def test_new_values_enable_node_agents_unless_they_are_declined(capsys, folder, options, values):
+    run(capsys, "init", folder, "--clusterset=prod", "--cluster=east=east.example:7443", *options)
+    written = yaml.safe_load((folder / "east" / "values.yaml").read_text())
+    assert written.get("nodeAgent", {}).get("enabled") is values
