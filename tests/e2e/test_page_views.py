@@ -343,14 +343,23 @@ async def test_a_link_shows_its_service_among_rows_that_wrap(tmp_path, padding):
 
 
 async def test_the_screen_readers_status_follows_a_problem_that_gets_worse(tmp_path):
+    # The diagnosis asks the peers too, so it can know of an outage before any status shows it.
+    diagnose_an_outage = """{
+        const original = fetch;
+        window.fetch = async (url, options) => {
+            const response = await original(url, options);
+            if (url != '/v1/causes') return response;
+            const diagnosis = await response.json();
+            Object.assign(diagnosis.items[0], {message: 'pods unreachable', exit_status: 1});
+            return Response.json(diagnosis);
+        };
+    }"""
     views = Shop()
-    fjord = views.status_document["peers"][0]
-    fjord["last_beat_age_seconds"] = 3.0
+    views.status_document["peers"][0]["last_beat_age_seconds"] = 3.0
     async with page_of(views, tmp_path) as (tab, _):
         await tab.until("$('said').textContent.includes('heartbeats are late')")
-        fjord["last_beat_age_seconds"] = 9.0
-        await tab.until("$('verdict').className == 'bad' && !$('sentence').innerText.match('late')")
-        await tab.until("!$('sentence').textContent.includes('silent for')")
+        await tab.value(diagnose_an_outage)
+        await shows(tab, "#verdict.bad", "pods unreachable")
         await tab.until("$('said').textContent.startsWith($('sentence').textContent)", 5)
 
 

@@ -39,6 +39,7 @@ LIMITS = {
     "replicator.probing.reader.FLAP_SECONDS": 2,
     "replicator.probing.reader.MOST_ZONES": 4,
     "replicator.replication.sending._CACHED_CHUNKS": 1,
+    "replicator.routing.history.MOST_DELETED": 4,
 }
 """Some history is kept on purpose. Two rounds reach these limits, so no container is exempt."""
 
