@@ -7,8 +7,7 @@ from testbed.virtual.virtual_loop import in_virtual_time
 from tests.e2e.status_page import IN_CHROMIUM, click, element, reload, row, shows, text_of
 from tests.e2e.virtual_page import BrowsedAgents, reading
 from tests.integration.clustersets import as_operator
-from tests.integration.test_connection_commands import NO_DELAY, NODE, Census
-from tests.integration.test_evacuation_notices import with_backend
+from tests.integration.drain_fixtures import NO_DELAY, NODE, Census, with_backend
 from tests.support.browser import Tab
 
 pytestmark = IN_CHROMIUM

@@ -1,4 +1,4 @@
-"""A clusterset for the tests of drains."""
+"""A clusterset, services and counts of connections for the tests of drains."""
 
 from datetime import UTC, datetime
 
@@ -7,7 +7,47 @@ import pytest
 from replicator.agent.views import drains as drain_views
 from replicator.transport.certificate_authority import issue_operator, save_pair
 from testbed.virtual.agent_harness import manifest
+from testbed.virtual.modelled_clusters import GLOBAL
 from tests.replicator.cli.command import run
+
+NO_DELAY = "no closing delay is set"
+NODE = {"nodes": {"count": 1, "names": ["n1"]}, "services": None, "reason": "it is IPVS"}
+
+
+class Census:
+    """Reports each number of connections to fjord once, and then the last one."""
+
+    has_node_agents = True
+
+    def __init__(self, *numbers, stay=None, uncounted=(), awaited=True, **more):
+        self.more, self.awaited = more, awaited
+        self.numbers, self.stay, self.uncounted = list(numbers), stay, list(uncounted)
+
+    def count(self, cluster, service, within):
+        number = self.numbers[0]
+        if within is not None and len(self.numbers) > 1:
+            del self.numbers[0]
+        row = {"service": "shop/cart", "cluster": "fjord", "connections": number, "stay": self.stay}
+        items = [row | {"awaited": self.awaited}] if number else []
+        return {
+            "node_agents": True,
+            "age_seconds": 0,
+            "items": items,
+            "uncounted": self.uncounted,
+            "counts_direct": True,
+            **self.more,
+        }
+
+
+def with_selector(agents):
+    agents.deploy_everywhere("cart")
+
+
+def with_backend(agents, name="cart", clusters=("fjord", "mesa")):
+    for cluster in clusters:
+        agents.deploy(cluster, f"{name}-local", annotations={})
+        backend = GLOBAL | {"replicator.dev/backend": f"{name}-local"}
+        agents.deploy(cluster, name, pod=None, selector=None, annotations=backend)
 
 
 @pytest.fixture

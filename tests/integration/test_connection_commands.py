@@ -5,36 +5,9 @@ import pytest
 from replicator.cli import drain_connections
 from replicator.connections.census import NoCensus
 from replicator.node_agent.data_plane import BYPASS
-from tests.integration.drain_fixtures import cli  # noqa: F401 - a fixture
+from tests.integration.drain_fixtures import NO_DELAY, NODE, Census, cli  # noqa: F401 - a fixture
 
 CLOSING = "drain", "fjord", "--wait", "--close-connections-after=0s"
-NO_DELAY = "no closing delay is set"
-NODE = {"nodes": {"count": 1, "names": ["n1"]}, "services": None, "reason": "it is IPVS"}
-
-
-class Census:
-    """Reports each number of connections to fjord once, and then the last one."""
-
-    has_node_agents = True
-
-    def __init__(self, *numbers, stay=None, uncounted=(), awaited=True, **more):
-        self.more, self.awaited = more, awaited
-        self.numbers, self.stay, self.uncounted = list(numbers), stay, list(uncounted)
-
-    def count(self, cluster, service, within):
-        number = self.numbers[0]
-        if within is not None and len(self.numbers) > 1:
-            del self.numbers[0]
-        row = {"service": "shop/cart", "cluster": "fjord", "connections": number, "stay": self.stay}
-        items = [row | {"awaited": self.awaited}] if number else []
-        return {
-            "node_agents": True,
-            "age_seconds": 0,
-            "items": items,
-            "uncounted": self.uncounted,
-            "counts_direct": True,
-            **self.more,
-        }
 
 
 @pytest.fixture

@@ -7,19 +7,9 @@ from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import as_operator
 from tests.integration.database_fixtures import deploy_database
+from tests.integration.drain_fixtures import with_backend, with_selector
 
 pytestmark = pytest.mark.extended
-
-
-def with_selector(agents):
-    agents.deploy_everywhere("cart")
-
-
-def with_backend(agents, name="cart", clusters=("fjord", "mesa")):
-    for cluster in clusters:
-        agents.deploy(cluster, f"{name}-local", annotations={})
-        backend = GLOBAL | {"replicator.dev/backend": f"{name}-local"}
-        agents.deploy(cluster, name, pod=None, selector=None, annotations=backend)
 
 
 def without_other_pods(agents):

@@ -7,7 +7,7 @@ import pytest
 from testbed.virtual.api_server_harness import ApiServerHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import as_operator
-from tests.integration.test_evacuation_notices import with_backend, with_selector
+from tests.integration.drain_fixtures import with_backend, with_selector
 
 pytestmark = pytest.mark.extended
 NAMES = "fjord", "mesa", "tundra"
