@@ -39,6 +39,8 @@ nav:
       - getting-started/distributions.md
       - getting-started/kind.md
       - getting-started/first-failover.md
+      - getting-started/remote-outage.md
+      - getting-started/install-options.md
   - Guides:
       - guides/will-it-fail-over.md
       - guides/global-services.md

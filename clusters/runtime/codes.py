@@ -47,7 +47,7 @@ Code = Literal[
     "fallback_on_calico",  # Notice: `target.fallback: auto` found [Calico](consumers.md#calico), whose eBPF mode ignores fallback endpoints.
     "fallback_on_cilium",  # Warning: `target.fallback` is `true` on an older or unknown release of [Cilium](consumers.md#cilium).
     "fallback_undecided",  # Warning: API discovery fails, so `target.fallback: auto` keeps its previous effect.
-    "open_connections_stay",  # Notice: traffic has moved in a cluster without [node agents](../guides/open-connections.md).
+    "open_connections_stay",  # Notice: [open connections](../guides/open-connections.md#find-connections-that-stay) lead, or may still lead, to a cluster that their route has left.
     "cluster_excluded",  # Notice: a drain, an evacuation or a weight of 0 is in force, so the cluster is at most a last resort for failover.
     "cluster_weighted",  # Notice: a weight between 1 and 99 is in force.
     "restrictions_omitted",  # Notice: more than ten drains and weights are in force. `replicator history` lists all of them.
@@ -186,7 +186,7 @@ Code = Literal[
     "cannot_listen", "listen_failed",  # A listen address is in use or is not local.
     "bad_manifest",  # A Kubernetes manifest is invalid.
     "annotation_ignored",  # Warning: `replicator.dev/global` or `replicator.dev/export` is misspelled, has an invalid value, is set as a label or is on the wrong object. The first five cases are shown.
-    "annotation_lost",  # Warning: an object was recreated without your annotations, or a Node lacks the `replicator.dev/address` that others have.
+    "annotation_lost",  # Warning: an object was recreated without your annotations, an import keeps the failover list of a deleted object, or a Node lacks the `replicator.dev/address` that others have.
     "export_ignored",  # Warning: a ServiceExport has no Service, the Service has the type ExternalName or forbids its export, or `source.export` expects the other way to export.
     "policy_ignored",  # Warning: `backend` or `hostnames` is on a Service that is not global, or a policy is in `exportedAnnotations`, which cannot carry it to other clusters.
     "endpoints_ignored",  # Warning: a service's objects were copied from Kubernetes into the source directory, and its slices lack addresses of its Endpoints object.

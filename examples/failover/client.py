@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Send batches of HTTP requests and count the responses from each cluster."""
+"""Send HTTP requests, and show which clusters respond."""
 
 import argparse
 import sys
@@ -11,14 +11,29 @@ from http.client import HTTPConnection, HTTPException
 BATCH = 20
 
 
-def request(host: str) -> str:
-    """Open a new connection and return the name of the cluster that responds, or "failed"."""
+def ask(connection: HTTPConnection) -> str:
+    """Return the name of the cluster that responds, or "failed". Connects if necessary."""
     try:
-        with closing(HTTPConnection(host, timeout=1)) as connection:
-            connection.request("GET", "/")
-            return connection.getresponse().read().decode().strip()
+        connection.request("GET", "/")
+        return connection.getresponse().read().decode().strip()
     except (OSError, HTTPException):
+        connection.close()
         return "failed"
+
+
+def request(host: str) -> str:
+    """Send one request on a new connection."""
+    with closing(HTTPConnection(host, timeout=1)) as connection:
+        return ask(connection)
+
+
+def keep_asking(host: str) -> None:
+    """Reuse one connection until it fails, as a connection pool does."""
+    connection = HTTPConnection(host, timeout=5)
+    while True:
+        answer = ask(connection)
+        print(time.strftime("%H:%M:%S"), answer, flush=True)  # noqa: T201 - the program's output
+        time.sleep(2)
 
 
 def main() -> None:
@@ -26,7 +41,10 @@ def main() -> None:
     parser.add_argument("host", metavar="HOST[:PORT]")
     parser.add_argument("--until", nargs="+", help="repeat until exactly these clusters respond")
     parser.add_argument("--timeout", type=float, default=200, help="seconds until exit status 1")
+    parser.add_argument("--pooled", action="store_true", help="use one connection, and never exit")
     options = parser.parse_args()
+    if options.pooled:
+        keep_asking(options.host)
     deadline = time.monotonic() + options.timeout
     while True:
         counts = Counter(request(options.host) for _ in range(BATCH))

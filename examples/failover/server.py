@@ -14,12 +14,16 @@ from threading import Thread
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Gives the same response for every path."""
+    """Gives the same response for every path, and keeps the connection open."""
+
+    protocol_version = "HTTP/1.1"
 
     def do_GET(self) -> None:
+        body = f"{sys.argv[1]}\n".encode()
         self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        self.wfile.write(f"{sys.argv[1]}\n".encode())
+        self.wfile.write(body)
 
 
 class Server(ThreadingTCPServer):

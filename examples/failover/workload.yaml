@@ -52,7 +52,7 @@ spec:
       containers:
         - name: client
           image: __IMAGE__
-          command: [sleep, infinity]
+          command: [python3, /scripts/client.py, cart, --pooled]
           securityContext:
             runAsNonRoot: true
             runAsUser: 65532

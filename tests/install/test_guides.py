@@ -1,9 +1,12 @@
 """Runs the shell blocks of the getting-started guides on clusters that resemble kind's."""
 
+import re
+from datetime import UTC, datetime
+
 import pytest
 import yaml
 
-from testbed.install import outages, workload
+from testbed.install import node_agents, outages, workload
 from testbed.install.clusters import NAMESPACE, RESTRICTED, in_parallel
 from tests.support.kubeconfigs import named_default
 
@@ -32,7 +35,7 @@ def fresh(east, west, north):
         cluster.helm("uninstall", "replicator", "--ignore-not-found", "--cascade=foreground")
         cluster.kubectl("delete", "namespaces", NAMESPACE, "shop", "--ignore-not-found")
         cluster.replicator("join", str(cluster.mesh), f"--context={cluster.name}")
-        cluster.kubectl("label", "namespace", NAMESPACE, RESTRICTED)
+        cluster.kubectl("label", "--overwrite", "namespace", NAMESPACE, RESTRICTED)
         cluster.install()
         workload.deploy(cluster)
 
@@ -42,19 +45,26 @@ def fresh(east, west, north):
         in_parallel(reinstall, (east, west))
 
 
-def test_the_guides_commands_install_the_agents_and_fail_over(fresh, tmp_path):
+def test_the_guides_commands_install_the_agents_and_fail_over(fresh, east, tmp_path):
     """The testbed replaces the steps that need kind, Docker or pip."""
     script = [
         *commands("kind.md", "1. Create", "2. Build", "Clean up"),
         *commands("install.md", "1. Install", "2. Build"),
         *commands("first-failover.md"),
+        *commands("remote-outage.md"),
     ]
+    began = datetime.now(UTC)
     output = run_blocks(script, tmp_path, fresh)
     joined = output.partition("stored the certificate")[2].partition("replicator-tls   ")[0]
     assert "for a first install" in joined
+    assert "labelled the new namespace" in joined
     assert "warning" not in joined
     for line in ("east has no ready endpoints", "west is unreachable", "exit status 1"):
         assert line in output
+    pooled = re.findall(r"^\d\d:\d\d:\d\d (east|west|failed)$", output, re.MULTILINE)
+    assert re.search(r"east .*west (failed )?east$", " ".join(pooled)), pooled
+    # A timeout would bring the pooled client home too.
+    assert "shop/cart" in node_agents.closed_services(east, began)
 
 
 def test_the_install_guide_connects_clusters_whose_kubeconfigs_name_everything_default(

@@ -65,6 +65,7 @@ def test_the_tutorial_works_and_its_client_leaves_a_dark_region(fresh, tmp_path,
         f"ADVERTISE={mode}\n",
         *commands("install.md", "1. Install", "2. Build"),
         *commands("first-failover.md"),
+        *commands("remote-outage.md"),
     ]
     output = run_blocks(script, tmp_path, east.kubeconfig)
     for line in ("east has no ready endpoints", "west is unreachable", "exit status 1"):
