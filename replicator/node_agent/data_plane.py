@@ -25,8 +25,8 @@ from replicator.node_agent.system import CAN_BYPASS, HostError
 BYPASS = f"{CAN_BYPASS} kube-proxy's iptables or nftables rules"
 BYPASS_CURE = (
     "node agents need Cilium, or kube-proxy in iptables or nftables mode; on another data plane, "
-    "set nodeAgent.enabled to false and give clients keepalives and a maximum connection age, and "
-    "if that one was removed, delete its interface"
+    "set nodeAgent.enabled to false in the cluster's values.yaml and give clients keepalives and a "
+    "maximum connection age, and if that one was removed, delete its interface"
 )
 _OTHER_PROXIES = {
     "kube-ipvs0": "kube-proxy's IPVS mode",

@@ -34,10 +34,12 @@ class Usage:
         if now - self._checked_at >= _ROUND_SECONDS:
             self._checked_at = now
             services += self._next_round()
+        is_local = self._name == self._source.local_cluster
         for service in services:
             in_use = service.size > 0 and self._source.in_use(self._name, service.key)
-            if in_use != service.in_use:
-                service.in_use = in_use
+            is_witness = is_local and self._source.is_spread(service.key)
+            if (in_use, is_witness) != (service.in_use, service.is_witness):
+                service.in_use, service.is_witness = in_use, is_witness
                 table.changed[service] = None
             if in_use:
                 self.in_use[service] = None

@@ -30,6 +30,7 @@ DEFAULT_DELAY = 30.0
 _UNATTENDED = frozenset({Reason.NOT_NEEDED, Reason.NOT_LISTED, Reason.NO_READY_ENDPOINTS})
 """Why a route leaves out a cluster without a fault of the path or an operator's decision."""
 _DOUBTS = frozenset({Reason.PACKET_LOSS, Reason.NEVER_ANSWERED, Reason.STALE})
+_DECISIONS = frozenset({Reason.DRAINED, Reason.ZERO_WEIGHT})
 
 
 class Backend(NamedTuple):
@@ -276,8 +277,8 @@ def _is_left_unattended(route: Route, cluster: str) -> bool:
     part = route.clusters[cluster]
     if part.state is State.ACTIVE:
         return False
-    # A doubt is no cause if the policy would not need the cluster anyway.
-    is_not_needed = part.reason in _DOUBTS and cluster not in route.summary.causes
+    # Neither is the cause if the policy would not need the cluster anyway.
+    is_not_needed = part.reason in _DOUBTS | _DECISIONS and cluster not in route.summary.causes
     return is_not_needed or part.reason in _UNATTENDED
 
 

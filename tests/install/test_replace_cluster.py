@@ -38,7 +38,7 @@ def shell(deployed, tmp_path):
         cluster.helm("uninstall", "replicator", "--ignore-not-found", "--cascade=foreground")
         cluster.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found")
         cluster.replicator("join", str(cluster.mesh), f"--context={cluster.name}")
-        cluster.kubectl("label", "namespace", NAMESPACE, RESTRICTED)
+        cluster.kubectl("label", "--overwrite", "namespace", NAMESPACE, RESTRICTED)
         cluster.install()
         workload.deploy(cluster)
 

@@ -9,6 +9,7 @@ from math import inf
 from testbed.world.cluster import cluster_of
 from testbed.world.kubernetes import family_of
 from testbed.world.schedule import PROFILES
+from tests.explorer.oracle.routes import tier
 from tests.explorer.oracle.timers import Timers
 from tests.explorer.oracle.truth import DECISIONS, REPLICATION_SECONDS
 
@@ -162,6 +163,13 @@ class Connections:
         truth = self._truth
         return truth.can_write(service) and not truth.hindrances(truth.name, "orders")
 
+    def _is_wanted(self, pod, backends):
+        """Whether the policy ranks a pod's cluster no lower than one that is in use."""
+        truth, service = self._truth, pod.service
+        position = tier(truth, pod.cluster, service)
+        used = (tier(truth, cluster_of(address), service) for address, _ in backends)
+        return truth.is_in_order(pod.cluster, service) and any(position <= other for other in used)
+
     def _is_requested(self, connection, backends):
         """Whether a delay, declared or not, applies to a connection whose backend is off."""
         truth, pod = self._truth, connection.pod
@@ -170,7 +178,7 @@ class Connections:
             return False
         if not self._has_declared_delay(pod):
             # A drain and a weight close nothing by themselves, and a terminating pod has its grace.
-            is_moved = truth.share(cluster, service) == 0 and truth.is_in_order(cluster, service)
+            is_moved = truth.share(cluster, service) == 0 and self._is_wanted(pod, backends)
             return _has_left(pod, backends) and not is_moved and pod.state != "terminating"
         if _has_left(pod, backends):
             return True

@@ -98,6 +98,19 @@ async def test_an_operator_s_decision_still_needs_a_declared_delay(decision):
     assert await timeline(east, 90) == {}
 
 
+@pytest.mark.parametrize("decision", [DRAIN, ("weight", Subject("west"), 0)])
+@pytest.mark.parametrize("is_decided_first", [False, True])
+async def test_a_decision_does_not_keep_pools_from_coming_home(decision, is_decided_first):
+    east = await abroad()
+    if is_decided_first:
+        east.decide(decision)
+        assert await timeline(east, 60) == {}
+    east.pods(1)
+    assert await timeline(east, 20) == {}
+    east.decide(decision)
+    assert (await timeline(east, 30)).keys() == WEST | NORTH
+
+
 @pytest.mark.parametrize("ready_seconds", [5, 25, 35])
 async def test_a_local_pod_that_flaps_takes_no_pool_from_a_healthy_cluster(ready_seconds):
     east = await abroad()

@@ -97,7 +97,7 @@ def test_stray_timeout_at_another_pod_excuses_a_sick_pod_for_thirty_seconds():
 
 def test_local_pods_that_get_no_routine_probes_are_measured_while_traffic_may_move_to_them():
     path = losing(local({CART: pods(3)}), 0.6)
-    assert len(path.run(20).probes) == 1  # It shows that the port accepts.
+    assert path.run(20).probes == []
     path.monitor.headroom.may_get_traffic = True
     assert congested(path.run(30)) == {CART}
 

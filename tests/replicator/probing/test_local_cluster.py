@@ -45,8 +45,8 @@ def test_dark_local_zone_is_set_aside_and_recovers(seed, zones, size, result):
     assert path.run(20).heal().run(RETURN_SECONDS).zone_history == [{"a"}, set()]
 
 
-def test_cluster_with_one_zone_is_probed_only_until_its_port_accepts():
-    assert len(local({CART: spread("a") + pods(2, "10.9.0.")}).run(30).probes) == 1
+def test_cluster_with_one_zone_is_not_probed():
+    assert local({CART: spread("a") + pods(2, "10.9.0.")}).run(30).probes == []
 
 
 def test_local_cluster_as_a_whole_never_gets_a_verdict():

@@ -76,15 +76,17 @@ def test_a_failback_closes_after_30_seconds_unless_the_annotation_says_otherwise
 @pytest.mark.parametrize(
     ("condition", "expected"),
     [
-        (condition_with(drained=True), Stay.NO_DELAY),
-        (condition_with(weight=0), Stay.NO_DELAY),
+        (condition_with(drained=True), Closing(30)),
+        (condition_with(weight=0), Closing(30)),
         (condition_with(weight=50), Closing(30)),
         (condition_with(stale=True), Stay.STALE),
         (condition_with(outdated=True), Closing(30)),
         (condition_with(never_answered=True), Closing(30)),
     ],
 )
-def test_a_reserve_gets_the_default_delay_unless_an_operator_has_taken_it_out(condition, expected):
+def test_a_cluster_that_is_not_needed_gets_the_default_delay_unless_it_is_stale(
+    condition, expected
+):
     assert west(condition, default=GLOBAL_DEFAULT) == expected
 
 
@@ -92,7 +94,7 @@ def test_an_unready_pod_gets_the_default_delay_or_a_declared_one():
     pod = {"ready": False, "serving": False}
     assert west(**pod) == Closing(30)
     assert west(None, "5s", **pod) == Closing(5)
-    assert west(condition_with(drained=True), **pod) is Stay.NOT_READY
+    assert west(condition_with(drained=True), **pod) == Closing(30)
     assert west(condition_with(drained=True, close_after=2), **pod) == Closing(2)
 
 
