@@ -17,8 +17,6 @@ import orjson
 
 KEY = "orders-2.json.gz"
 """The entry in the ConfigMap's ``binaryData``."""
-_KEY_V1 = "orders.json.gz"
-"""Written empty, because a 1.14 node agent would prefer what a 1.14 leader left there."""
 _VERSION = 2
 MAX_BYTES = 2 << 20
 """The limit of the orders' values before compression, which bounds a node agent's memory."""
@@ -86,7 +84,7 @@ def encode(document: Document) -> dict[str, bytes]:
         "agents": sorted(document.agents),
         "orders": list(map(_fields_of, document.orders)),
     }
-    return {KEY: gzip.compress(orjson.dumps(fields), compresslevel=6, mtime=0), _KEY_V1: b""}
+    return {KEY: gzip.compress(orjson.dumps(fields), compresslevel=6, mtime=0)}
 
 
 def encode_fitting(document: Document) -> tuple[dict[str, bytes], int]:

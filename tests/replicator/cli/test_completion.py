@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.replicator.cli.command import run
 from tests.support.fake_views import FakeViews, ServedViews
 
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[3])}
@@ -39,11 +40,9 @@ def completed(shell: str, typed: str, agent: str) -> str:
     """Return the completions for a partial command line."""
     asked = {
         "REPLICATOR_AGENT": agent,
-        "_REPLICATOR_COMPLETE": f"complete_{shell}",
+        "_REPLICATOR_COMPLETE": f"{shell}_complete",
         "COMP_WORDS": typed,
-        "COMP_CWORD": str(typed.count(" ")),
-        "_TYPER_COMPLETE_ARGS": typed,
-        "_TYPER_COMPLETE_FISH_ACTION": "get-args",
+        "COMP_CWORD": typed.rsplit(maxsplit=1)[-1] if shell == "fish" else str(typed.count(" ")),
     }
     script = "import sys; sys.argv[0] = 'replicator'\n"
     script += "from replicator.cli.main import run; run()"
@@ -82,3 +81,16 @@ def test_an_installed_script_completes_in_a_new_bash(tmp_path):
         echo "${COMPREPLY[@]}" """
     )
     assert offered.split() == ["table", "wide", "json", "yaml"]
+
+
+@pytest.mark.parametrize("shell", ["bash", "zsh", "fish", "pwsh"])
+def test_the_script_of_each_shell_asks_in_click_s_protocol(capsys, monkeypatch, shell):
+    monkeypatch.setattr("shellingham.detect_shell", lambda: (shell, shell))
+    request = f"{shell.replace('pwsh', 'powershell')}_complete"
+    assert request in run(capsys, "--show-completion").out
+
+
+def test_a_script_of_an_earlier_release_gets_no_answer_and_runs_no_command(capsys, monkeypatch):
+    monkeypatch.setenv("_REPLICATOR_COMPLETE", "complete_bash")
+    done = run(capsys)
+    assert (done.status, done.out, done.err) == (1, "", "")

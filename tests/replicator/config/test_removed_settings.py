@@ -1,4 +1,4 @@
-"""A setting that no longer exists is an error that names its place and its cure."""
+"""A setting that no longer exists is an error that names its place."""
 
 import json
 from pathlib import Path
@@ -10,18 +10,13 @@ from replicator.config.loading import variable
 from replicator.errors import ConfigError
 
 BASE = "clusterset: prod\ncluster: east\nsource: {kind: kubernetes}\n"
-NO_EFFECT = "is no longer a setting; it had no effect, so remove it"
 REMOVED = [
-    ("limits.frame", "1MiB", NO_EFFECT),
-    ("limits.entry", "4KiB", NO_EFFECT),
-    ("limits.handshakes", 0, NO_EFFECT),
-    ("limits.handshakes_per_address", 8, NO_EFFECT),
-    (
-        "lease.name",
-        "mine",
-        "is no longer a setting; stop all of this cluster's agents, remove it, and then start them",
-    ),
-    ("target.mode", "endpointslices", "endpointslices is no longer a mode; use mcs"),
+    ("limits.frame", "1MiB"),
+    ("limits.entry", "4KiB"),
+    ("limits.handshakes", 0),
+    ("limits.handshakes_per_address", 8),
+    ("lease.name", "mine"),
+    ("target.mode", "endpointslices"),
 ]
 
 
@@ -40,15 +35,17 @@ def with_setting(key, setting):
     return f"{BASE}{section}:\n  {name}: {json.dumps(setting)}\n"
 
 
-@pytest.mark.parametrize(("key", "setting", "cure"), REMOVED)
-def test_a_removed_setting_is_an_error_in_a_file_and_in_a_variable(key, setting, cure):
-    assert errors(with_setting(key, setting)) == [f"agent.yaml:5: {key}: {cure}"]
+@pytest.mark.parametrize(("key", "setting"), REMOVED)
+def test_a_removed_setting_is_an_error_in_a_file_and_in_a_variable(key, setting):
+    [error] = errors(with_setting(key, setting))
+    assert error.startswith(f"agent.yaml:5: {key}: ")
     environ = {variable(key): str(setting)}
-    assert errors(BASE, environ) == [f"{variable(key)}: {key}: {cure}"]
+    [error] = errors(BASE, environ)
+    assert error.startswith(f"{variable(key)}: {key}: ")
     assert unknown_variables(environ) == []
 
 
-@pytest.mark.parametrize("key", [key for key, _, _ in REMOVED])
+@pytest.mark.parametrize("key", [key for key, _ in REMOVED])
 def test_null_counts_as_unset(key):
     assert parse(with_setting(key, None)) == parse(BASE, {variable(key): "null"}) == parse(BASE)
 

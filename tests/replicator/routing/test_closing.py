@@ -84,9 +84,7 @@ def test_a_failback_closes_after_30_seconds_unless_the_annotation_says_otherwise
         (condition_with(never_answered=True), Closing(30)),
     ],
 )
-def test_a_cluster_that_is_not_needed_gets_the_default_delay_unless_it_is_stale(
-    condition, expected
-):
+def test_an_unneeded_cluster_gets_the_default_delay_unless_it_is_stale(condition, expected):
     assert west(condition, default=GLOBAL_DEFAULT) == expected
 
 
