@@ -14,10 +14,10 @@ import aiohttp
 from bench.members import cpu_seconds
 from bench.network import Namespaces
 from clusters.runtime.clock import Clock
-from replicator.api.address import UnixAddress
-from replicator.api.client import AgentClient
+from replicator.address import UnixAddress
 from replicator.lab.harness.processes import AGENT, Churn, World
 from replicator.lab.harness.relay import REGIONS, one_way_ms
+from replicator.reports.api.client import AgentClient
 
 _ENDPOINTS = 3
 _PORT = 8443

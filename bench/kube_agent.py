@@ -21,9 +21,9 @@ from clusters.kubernetes import kubeconfig
 from clusters.kubernetes.list_watch import ListWatch
 from clusters.kubernetes.reflector import Reflector
 from clusters.runtime.clock import Deadline
-from replicator.agent import surroundings
 from replicator.cli.main import main
-from replicator.probing.result import Result
+from replicator.daemon import surroundings
+from replicator.failover.probing.result import Result
 
 LONGEST_STEP = "longest-step"
 DARK = "dark"

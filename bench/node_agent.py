@@ -20,7 +20,7 @@ from statistics import median
 
 from bench.machine import load
 from bench.render import print_table
-from replicator.node_agent.flows import REMOVE_RULES, Flow, rules
+from replicator.dataplane.node_agent.flows import REMOVE_RULES, Flow, rules
 from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
 
 _CONNECTIONS, _ENTRIES, _RUNS = 1_000, 100_000, 3

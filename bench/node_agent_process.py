@@ -12,12 +12,12 @@ from pathlib import Path
 
 import aiohttp
 
-import replicator.node_agent.run  # noqa: F401 - for its memory
-from replicator.node_agent.flows import RULE_SECONDS
-from replicator.node_agent.host import Host
-from replicator.node_agent.kube_proxy import KubeProxy
-from replicator.node_agent.liveness import Liveness
-from replicator.node_agent.silence import chances
+import replicator.dataplane.node_agent.run  # noqa: F401 - for its memory
+from replicator.dataplane.node_agent.flows import RULE_SECONDS
+from replicator.dataplane.node_agent.host import Host
+from replicator.dataplane.node_agent.kube_proxy import KubeProxy
+from replicator.dataplane.node_agent.liveness import Liveness
+from replicator.dataplane.node_agent.silence import chances
 
 _POLL_SECONDS = 0.25
 

@@ -19,7 +19,7 @@ from unittest.mock import patch
 
 from replicator.agent import route_log
 from replicator.agent.log import log_to_stderr
-from replicator.origins.decisions import DRAIN, DRAINED, Decision, Subject
+from replicator.gossip.origins.decisions import DRAIN, DRAINED, Decision, Subject
 from testbed.world.clusterset import HOME, Clusterset, Layout, play
 
 _LOGS = "off", "pipe", "stalled-pipe", "file"

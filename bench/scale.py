@@ -29,8 +29,8 @@ import grpc
 
 from bench.members import cpu_seconds, status_of
 from bench.scale_peers import CLUSTERS, CLUSTERSET, ReplayPeer, service_keys, snapshot_of
-from replicator.api.eds import EDS
-from replicator.transport.certificate_authority import create_ca, issue, save_pair
+from replicator.dataplane.eds import EDS
+from replicator.gossip.transport.certificate_authority import create_ca, issue, save_pair
 from testbed import objects
 from testbed.ads import AdsClient
 from testbed.agent_programs import ENVIRONMENT

@@ -19,11 +19,11 @@ from types import FrameType
 from typing import Any
 
 from clusters.runtime.clock import SystemClock
-from replicator.agent import run
-from replicator.agent.build import Parts
-from replicator.agent.surroundings import Surroundings
 from replicator.cli.agent import run_agent
-from replicator.probing.reachability import Result
+from replicator.daemon import run
+from replicator.daemon.build import Parts
+from replicator.daemon.surroundings import Surroundings
+from replicator.failover.probing.reachability import Result
 
 _SAMPLE_SECONDS = 0.005
 _RTT_SECONDS = 0.02

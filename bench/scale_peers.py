@@ -16,19 +16,19 @@ from clusters.model import Endpoint, ExportedService, Port, ServiceKey
 from crdt import Entry, Head, OriginSet, Version
 from crdt.entries import ADD
 from replicator import __version__
-from replicator.origins.elements import endpoint_element, endpoint_value, export_entry
-from replicator.protocol import messages as m
-from replicator.protocol.codec import MINOR, ROOT_MARK_SIZE, decode, encode
-from replicator.protocol.fields import FRAME_LIMIT
-from replicator.protocol.identity import PeerIdentity
-from replicator.replication.replica import REISSUE_SECONDS
-from replicator.replication.sending import CHUNK_BYTES
-from replicator.replication.session import BEAT_IDLE_SECONDS
-from replicator.transport.base import Link, LinkClosed
-from replicator.transport.credentials import Tls
-from replicator.transport.listener import TlsListener
-from replicator.transport.overload.load import Load
-from replicator.transport.tls import LiveTls
+from replicator.gossip.origins.elements import endpoint_element, endpoint_value, export_entry
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import MINOR, ROOT_MARK_SIZE, decode, encode
+from replicator.gossip.protocol.fields import FRAME_LIMIT
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.replication.replica import REISSUE_SECONDS
+from replicator.gossip.replication.sending import CHUNK_BYTES
+from replicator.gossip.replication.session import BEAT_IDLE_SECONDS
+from replicator.gossip.transport.base import Link, LinkClosed
+from replicator.gossip.transport.credentials import Tls
+from replicator.gossip.transport.listener import TlsListener
+from replicator.gossip.transport.overload.load import Load
+from replicator.gossip.transport.tls import LiveTls
 
 CLUSTERSET = "bench"
 CLUSTERS = tuple(f"region-{number:02d}" for number in range(10))

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import structlog
 
-from replicator.origins.decisions import DRAIN, DRAINED_LAST, Decision, Subject
+from replicator.gossip.origins.decisions import DRAIN, DRAINED_LAST, Decision, Subject
 from testbed.world.clusterset import HOME, Clusterset, Layout, play
 
 _SCRAPES = 5

@@ -26,20 +26,20 @@ from clusters.runtime.defects import Uncontained
 from clusters.settings import ExportMode, NamespaceFilter
 from crdt import OriginSet, StampClock
 from replicator.agent.heap import COLLECT_AFTER
-from replicator.companions.nodes import Nodes
-from replicator.controllers.assembly import build_planner
-from replicator.controllers.exporter import Statements
-from replicator.controllers.inventory import InventorySettings
-from replicator.controllers.remote_view import RemoteView
-from replicator.controllers.service_planner import ServicePlanner
-from replicator.controllers.shadow import Shadow
-from replicator.origins.decisions import DRAIN, DRAINED, Rules, Subject
-from replicator.origins.own_origin import OwnOrigin
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.origins.schema import check_entry
-from replicator.protocol.messages import Record, Transfer
-from replicator.replication.receiving import PendingChanges
-from replicator.replication.sending import CHUNK_BYTES
+from replicator.dataplane.companions.nodes import Nodes
+from replicator.failover.controllers.assembly import build_planner
+from replicator.failover.controllers.exporter import Statements
+from replicator.failover.controllers.inventory import InventorySettings
+from replicator.failover.controllers.remote_view import RemoteView
+from replicator.failover.controllers.service_planner import ServicePlanner
+from replicator.failover.controllers.shadow import Shadow
+from replicator.gossip.origins.decisions import DRAIN, DRAINED, Rules, Subject
+from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.origins.schema import check_entry
+from replicator.gossip.protocol.messages import Record, Transfer
+from replicator.gossip.replication.receiving import PendingChanges
+from replicator.gossip.replication.sending import CHUNK_BYTES
 from testbed import objects
 from testbed.signers import FakeSigner, FakeVerifier
 

@@ -15,7 +15,7 @@ import grpc
 
 from bench.agents import Agents, running
 from clusters.runtime.clock import SystemClock
-from replicator.api.eds import EDS
+from replicator.dataplane.eds import EDS
 from replicator.lab.harness.relay import REGIONS
 from testbed.ads import AdsClient
 from testbed.kube.ports import free_ports

@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from replicator.node_agent.flows import Socket, family
+from replicator.dataplane.node_agent.flows import Socket, family
 
 PORT, OTHER_PORT, NODE_PORT, BACKEND_PORT = 80, 81, 30080, 8080
 """``OTHER_PORT`` belongs to another Service with the same backend."""

@@ -2,9 +2,9 @@
 
 from crdt import Head
 from replicator.errors import ProtocolError
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.signatures import ALWAYS, Signed, Span
 from replicator.lab.simulation.signers import KeyedSigner
-from replicator.protocol import messages as m
-from replicator.protocol.signatures import ALWAYS, Signed, Span
 
 
 class FakeSigner(KeyedSigner):

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 
-from replicator.transport.certificate_authority import create_ca, issue, save_pair
+from replicator.gossip.transport.certificate_authority import create_ca, issue, save_pair
 from testbed.tunnel import Tunnel
 from testbed.waiting import wait_for
 

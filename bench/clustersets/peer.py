@@ -3,7 +3,7 @@
 from unittest.mock import patch
 
 from replicator.cli.main import main
-from replicator.replication.replica import Replica
+from replicator.gossip.replication.replica import Replica
 
 if __name__ == "__main__":
     with patch.object(Replica, "_advertised", lambda *_: []):

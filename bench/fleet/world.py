@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 import structlog
 
 from bench.usage import Usage
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
 from testbed.virtual.virtual_loop import PROCESS
 from testbed.world.agents import Agents
 from testbed.world.kubernetes import is_written_by_kubernetes

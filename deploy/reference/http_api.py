@@ -1,7 +1,7 @@
 """Generates the list of the operator API's read routes."""
 
 from deploy.reference.markdown import code, prose
-from replicator.api.queries import QUERIES
+from replicator.reports.api.queries import QUERIES
 
 
 def routes() -> str:

@@ -5,8 +5,8 @@ import re
 import yaml
 
 from deploy.reference.markdown import ROOT, code, table
+from replicator.dataplane.node_agent.metrics import NodeMetrics
 from replicator.metrics import Declaration, Metrics
-from replicator.node_agent.metrics import NodeMetrics
 
 
 def _row(metric: Declaration, alerts: dict[str, str]) -> tuple[str, str, str]:

@@ -17,7 +17,7 @@ from clusters.model import Manifest, ServiceKey
 from clusters.runtime.clock import Clock
 from clusters.runtime.problem import Problem
 from replicator.agent.cilium_release import DAEMON_SET, is_fixed
-from replicator.controllers.inventory import Inventory
+from replicator.failover.controllers.inventory import Inventory
 
 _API_VERSION = "cilium.io/v2"
 """Tetragon, which runs on any CNI, uses only other versions of the group."""

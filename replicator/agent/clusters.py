@@ -16,11 +16,11 @@ from clusters.lease.store import LeaseStore
 from clusters.runtime.clock import Clock
 from clusters.simulated import SimulatedCluster
 from replicator.agent.leader.labels import LEADER, LabelPod
-from replicator.checkpoint.file_store import FileStore
-from replicator.checkpoint.keeper import Store
 from replicator.config import Config
-from replicator.connections.census import Nodes
-from replicator.connections.nodes import NodeAgents
+from replicator.dataplane.connections.census import Nodes
+from replicator.dataplane.connections.nodes import NodeAgents
+from replicator.failover.checkpoint.file_store import FileStore
+from replicator.failover.checkpoint.keeper import Store
 
 if TYPE_CHECKING:
     from clusters.kubernetes.cluster import KubernetesCluster

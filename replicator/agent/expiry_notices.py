@@ -15,7 +15,7 @@ from clusters.model import Remark
 from clusters.runtime.clock import Clock
 from clusters.runtime.problem import Problem
 from replicator.config import Config
-from replicator.controllers.notices.events import event_manifest
+from replicator.failover.controllers.notices.events import event_manifest
 
 if TYPE_CHECKING:
     from clusters.kubernetes.cluster import KubernetesCluster

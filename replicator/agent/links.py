@@ -21,12 +21,12 @@ from replicator.agent.redial import REDIAL_SECONDS, Redial
 from replicator.agent.storage.recorder import Recorder
 from replicator.config import Peer
 from replicator.errors import RefusedError, ReplicatorError, TransportError
-from replicator.protocol.identity import PeerIdentity
-from replicator.replication.effects import Effect
-from replicator.replication.replica import Replica
-from replicator.replication.topology import Overlay
-from replicator.transport.admission import OVERLOADED, STANDING_BY, refused
-from replicator.transport.base import (
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.replication.effects import Effect
+from replicator.gossip.replication.replica import Replica
+from replicator.gossip.replication.topology import Overlay
+from replicator.gossip.transport.admission import OVERLOADED, STANDING_BY, refused
+from replicator.gossip.transport.base import (
     NORMAL,
     Dialer,
     ForeignServerError,
@@ -36,11 +36,11 @@ from replicator.transport.base import (
     PeerRefusedError,
     Refusal,
 )
-from replicator.transport.dial_errors import CURE_NAME_SERVERS
-from replicator.transport.listener import supervise
-from replicator.transport.log_limiter import LogRateLimiter
-from replicator.transport.overload.cpu_shares import CpuShares
-from replicator.transport.overload.load import Load
+from replicator.gossip.transport.dial_errors import CURE_NAME_SERVERS
+from replicator.gossip.transport.listener import supervise
+from replicator.gossip.transport.log_limiter import LogRateLimiter
+from replicator.gossip.transport.overload.cpu_shares import CpuShares
+from replicator.gossip.transport.overload.load import Load
 
 _TURN_BYTES = 12 * 1024
 """A link gives way to other work after reading this much, which is about one snapshot chunk.

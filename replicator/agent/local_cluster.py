@@ -12,15 +12,15 @@ from crdt import Change
 from replicator import __version__
 from replicator.agent.import_pipeline import ImportPipeline
 from replicator.agent.leader.election import Leadership
-from replicator.checkpoint.keeper import Store
 from replicator.config import Config
-from replicator.controllers.exporter import Exporter
-from replicator.controllers.own_slices import OwnSlices
-from replicator.controllers.remote_view import RemoteView
+from replicator.failover.checkpoint.keeper import Store
+from replicator.failover.controllers.exporter import Exporter
+from replicator.failover.controllers.own_slices import OwnSlices
+from replicator.failover.controllers.remote_view import RemoteView
+from replicator.gossip.origins.elements import ClusterInfo, cluster_element
+from replicator.gossip.replication.replica import Replica
 from replicator.late import Late
 from replicator.metrics import Metrics
-from replicator.origins.elements import ClusterInfo, cluster_element
-from replicator.replication.replica import Replica
 
 if TYPE_CHECKING:
     from clusters.kubernetes.cluster import KubernetesCluster

@@ -7,16 +7,16 @@ from random import Random
 from clusters.runtime.clock import Clock
 from replicator.agent.links import Links
 from replicator.config import Peer
-from replicator.controllers.probe_source import ReportingSource
-from replicator.controllers.router import Router
+from replicator.dataplane.mtu.echo import Packets
+from replicator.dataplane.mtu.path_test import Outcome
+from replicator.dataplane.mtu.peer_paths import PeerPaths
+from replicator.dataplane.mtu.pod_paths import PodPaths
+from replicator.failover.controllers.probe_source import ReportingSource
+from replicator.failover.controllers.router import Router
+from replicator.failover.probing.prober import Scope
 from replicator.formats.mtu import MtuRow
-from replicator.mtu.echo import Packets
-from replicator.mtu.path_test import Outcome
-from replicator.mtu.peer_paths import PeerPaths
-from replicator.mtu.pod_paths import PodPaths
-from replicator.probing.prober import Scope
-from replicator.transport.base import Dialer
-from replicator.transport.dialer import TlsDialer
+from replicator.gossip.transport.base import Dialer
+from replicator.gossip.transport.dialer import TlsDialer
 
 _LINK_POLL_SECONDS = 2.0
 

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable
 from clusters.runtime.clock import Clock
 from clusters.runtime.problem import Problem
 from replicator.agent.import_pipeline import ImportPipeline
-from replicator.checkpoint.keeper import Store
-from replicator.connections.census import Census, Nodes
-from replicator.connections.coverage import Coverage
-from replicator.connections.dispatcher import Dispatcher
-from replicator.connections.survey import Probes, Survey
+from replicator.dataplane.connections.census import Census, Nodes
+from replicator.dataplane.connections.coverage import Coverage
+from replicator.dataplane.connections.dispatcher import Dispatcher
+from replicator.dataplane.connections.survey import Probes, Survey
+from replicator.failover.checkpoint.keeper import Store
 from replicator.metrics import Metrics
 
 

@@ -16,8 +16,8 @@ from crdt import Change, Head
 from replicator.agent.storage.database import hanging
 from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.errors import JournalError
-from replicator.protocol.codec import encode_head
-from replicator.replication.loop import Loop
+from replicator.gossip.protocol.codec import encode_head
+from replicator.gossip.replication.loop import Loop
 
 _RETRY_SECONDS = 1.0
 _ALLOWED_SECONDS = 0.05

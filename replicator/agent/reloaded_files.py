@@ -12,7 +12,7 @@ from clusters.runtime.problem import Problem
 from clusters.runtime.reread import Reread
 from clusters.runtime.threads import hang_of
 from replicator.config import follow_config
-from replicator.transport.credentials import read
+from replicator.gossip.transport.credentials import read
 
 
 class ReloadedFiles:

@@ -1,18 +1,19 @@
 """Forwards operator API queries to other clusters' agents over existing peer links.
 
 Responses are built synchronously, so their cost counts against the requesting cluster's share
-(:mod:`replicator.transport.overload.cpu_shares`). Replication does not depend on these queries.
+(:mod:`replicator.gossip.transport.overload.cpu_shares`). Replication does not depend on these
+queries.
 """
 
 import asyncio
 from collections.abc import Callable, Mapping
 
-from replicator.api.queries import refused
 from replicator.errors import UnreachableError
-from replicator.protocol.codec import ANSWER_LIMIT
-from replicator.protocol.messages import Answer, Question, Talk
-from replicator.replication.effects import Spoken
-from replicator.replication.session import Session
+from replicator.formats.refusals import refused
+from replicator.gossip.protocol.codec import ANSWER_LIMIT
+from replicator.gossip.protocol.messages import Answer, Question, Talk
+from replicator.gossip.replication.effects import Spoken
+from replicator.gossip.replication.session import Session
 
 _TIMEOUT_SECONDS = 5.0
 type Answering = Callable[[str], tuple[int, bytes]]

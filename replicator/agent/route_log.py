@@ -11,8 +11,8 @@ import structlog
 
 from clusters.model import ServiceKey
 from replicator.agent.log import log_has_room
-from replicator.routing.history import RouteHistory, Transition
-from replicator.routing.model import Output, RouteOutcome
+from replicator.failover.routing.history import RouteHistory, Transition
+from replicator.failover.routing.model import Output, RouteOutcome
 from replicator.units import moment
 
 LINES_PER_TICK = 100

@@ -12,9 +12,9 @@ from collections.abc import Collection
 from clusters.base import Cluster
 from clusters.runtime.clock import Clock
 from clusters.runtime.problem import Problem
-from replicator.controllers.exporter import Exporter
-from replicator.replication.replica import Replica
-from replicator.replication.startup import answered_by
+from replicator.failover.controllers.exporter import Exporter
+from replicator.gossip.replication.replica import Replica
+from replicator.gossip.replication.startup import answered_by
 
 FIRST_READ_SECONDS = 3.0
 """The longest that the journal is held back for the first read of the source."""

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import yaml
 
-from replicator.console.address_ranges import AddressRanges, overlaps, read_ranges
+from replicator.cli.console.address_ranges import AddressRanges, overlaps, read_ranges
 from replicator.errors import InputError
 
 SETTING = "config.source.advertise"

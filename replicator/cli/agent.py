@@ -17,11 +17,8 @@ from clusters.runtime.clock import Clock, SystemClock
 from clusters.runtime.threads import use_daemon_threads
 from replicator.agent.heap import COLLECT_AFTER, keep_trimmed
 from replicator.agent.log import log_to_stderr
-from replicator.config import Config, load_config, unknown_variables
-from replicator.config.loading import schema
-from replicator.config.references import unmatched_settings
-from replicator.console.options import PATH, ValueChoice, agent_option
-from replicator.console.output import (
+from replicator.cli.console.options import PATH, ValueChoice, agent_option
+from replicator.cli.console.output import (
     DocumentFormat,
     ReportFormat,
     connect,
@@ -29,9 +26,12 @@ from replicator.console.output import (
     say,
     warn,
 )
+from replicator.config import Config, load_config, unknown_variables
+from replicator.config.loading import schema
+from replicator.config.references import unmatched_settings
 from replicator.errors import ConfigError, PkiError
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.certificate_check import (
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.certificate_check import (
     CertificateReport,
     check,
     check_bundle,
@@ -41,7 +41,7 @@ from replicator.transport.certificate_check import (
 
 if TYPE_CHECKING:
     from replicator.agent.reloaded_files import ReloadedFiles
-    from replicator.agent.surroundings import Surroundings
+    from replicator.daemon.surroundings import Surroundings
 
 _GIL_SWITCH_SECONDS = 0.001
 """A journal thread needs the GIL after every SQL statement, and demands it only after this long.
@@ -60,8 +60,8 @@ def agent(config: Path) -> None:
 
 def run_agent(config: Path, clock: Clock, surroundings: Surroundings | None = None) -> None:
     """Run an agent with the given clock until a signal stops it."""
-    from replicator.agent.surroundings import PRODUCTION  # noqa: PLC0415 - slow to import
-    from replicator.transport.overload import connection_limiter  # noqa: PLC0415 - slow to import
+    from replicator.daemon.surroundings import PRODUCTION  # noqa: PLC0415 - slow to import
+    from replicator.gossip.transport.overload import connection_limiter  # noqa: PLC0415 - slow to import
 
     log_to_stderr()
     connection_limiter.raise_descriptor_limit()
@@ -73,15 +73,15 @@ def run_agent(config: Path, clock: Clock, surroundings: Surroundings | None = No
 async def _run(path: Path, clock: Clock, surroundings: Surroundings) -> None:
     import structlog  # noqa: PLC0415 - slow to import
 
-    from replicator.agent.build import build, unless  # noqa: PLC0415 - slow to import
     from replicator.agent.clusters import open_lease  # noqa: PLC0415 - slow to import
-    from replicator.agent.leader_takeover import Lifecycle  # noqa: PLC0415 - slow to import
-    from replicator.agent.run import run  # noqa: PLC0415 - slow to import
-    from replicator.transport.base import Admit, Listener  # noqa: PLC0415 - slow to import
-    from replicator.transport.dialer import TlsDialer  # noqa: PLC0415 - slow to import
-    from replicator.transport.listener import TlsListener  # noqa: PLC0415 - slow to import
-    from replicator.transport.overload.load import Load  # noqa: PLC0415 - slow to import
-    from replicator.transport.tls import LiveTls  # noqa: PLC0415 - slow to import
+    from replicator.daemon.build import build, unless  # noqa: PLC0415 - slow to import
+    from replicator.daemon.leader_takeover import Lifecycle  # noqa: PLC0415 - slow to import
+    from replicator.daemon.run import run  # noqa: PLC0415 - slow to import
+    from replicator.gossip.transport.base import Admit, Listener  # noqa: PLC0415 - slow to import
+    from replicator.gossip.transport.dialer import TlsDialer  # noqa: PLC0415 - slow to import
+    from replicator.gossip.transport.listener import TlsListener  # noqa: PLC0415 - slow to import
+    from replicator.gossip.transport.overload.load import Load  # noqa: PLC0415 - slow to import
+    from replicator.gossip.transport.tls import LiveTls  # noqa: PLC0415 - slow to import
 
     stop = asyncio.Event()
     stop_on_signals(stop)
@@ -138,7 +138,7 @@ async def _run(path: Path, clock: Clock, surroundings: Surroundings) -> None:
 async def _prepare(path: Path) -> ReloadedFiles:
     """Read the files and resolve the names without which no agent starts. Either can hang."""
     from replicator.agent.reloaded_files import ReloadedFiles  # noqa: PLC0415 - slow to import
-    from replicator.agent.servers import look_up_listeners  # noqa: PLC0415 - slow to import
+    from replicator.daemon.servers import look_up_listeners  # noqa: PLC0415 - slow to import
 
     files = await asyncio.to_thread(ReloadedFiles, path, os.environ)
     await look_up_listeners(files.initial)

@@ -2,15 +2,15 @@
 
 from typing import TYPE_CHECKING
 
-from replicator.api.client import AgentClient, nonsense
+from replicator.cli.files.compare import Side
+from replicator.cli.files.readable import readable_entry
+from replicator.cli.files.state import StatedEntry, parse_entries, parse_head
 from replicator.errors import ProtocolError, UnreachableError
-from replicator.offline.compare import Side
-from replicator.offline.readable import readable_entry
-from replicator.offline.state import StatedEntry, parse_entries, parse_head
-from replicator.origins.decisions import counting, parse
+from replicator.gossip.origins.decisions import counting, parse
+from replicator.reports.api.client import AgentClient, nonsense
 
 if TYPE_CHECKING:
-    from replicator.api.schema.endpoints import StatedChanges
+    from replicator.formats.endpoints import StatedChanges
 
 _ATTEMPTS = 3
 

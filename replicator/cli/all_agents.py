@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterable
 from threading import Semaphore, Thread
 
-from replicator.api.client import AgentClient, nonsense
-from replicator.console.output import (
+from replicator.cli.console.output import (
     connect,
 )
 from replicator.errors import ReplicatorError
+from replicator.reports.api.client import AgentClient, nonsense
 
 _CONCURRENCY = 16
 """With 1,024 file descriptors, an agent lets 33 connections from one address wait to send their

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from replicator.api.client import AgentClient
-from replicator.api.views import Selection
 from replicator.errors import InputError, ReplicatorError
+from replicator.reports.api.client import AgentClient
+from replicator.reports.api.views import Selection
 
 
 @contextmanager

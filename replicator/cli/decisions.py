@@ -11,9 +11,24 @@ from typing import TYPE_CHECKING
 
 import click
 
-from replicator.api.new_clusters import similar_cluster
-from replicator.api.schema.impact import WhatIf
 from replicator.cli import drain_connections, verdicts
+from replicator.cli.console.numbers import percentage
+from replicator.cli.console.options import (
+    agent_option,
+    format_option,
+    known_clusters,
+    service_option,
+)
+from replicator.cli.console.output import (
+    PEOPLE,
+    Format,
+    connect,
+    say,
+    show_document,
+    show_note,
+    warn,
+)
+from replicator.cli.console.tables import in_force, moment
 from replicator.cli.drain_wait import wait_for
 from replicator.cli.impact import (
     impact_at,
@@ -26,20 +41,9 @@ from replicator.cli.impact_members import losing_names, lost_name_notes, with_me
 from replicator.cli.impact_policies import blocked_now
 from replicator.cli.own_clients import own_client_notes
 from replicator.cli.signing import DecisionOutcome, Options, parse_seconds, submit
-from replicator.console.numbers import percentage
-from replicator.console.options import agent_option, format_option, known_clusters, service_option
-from replicator.console.output import (
-    PEOPLE,
-    Format,
-    connect,
-    say,
-    show_document,
-    show_note,
-    warn,
-)
-from replicator.console.tables import in_force, moment
 from replicator.errors import CheckFailedError, InputError, ReplicatorError, UnreachableError
-from replicator.origins.decisions import (
+from replicator.formats.impact import WhatIf
+from replicator.gossip.origins.decisions import (
     ADMITTED,
     DRAIN,
     DRAINED,
@@ -55,10 +59,11 @@ from replicator.origins.decisions import (
     WEIGHT,
     subject_of,
 )
+from replicator.reports.api.new_clusters import similar_cluster
 
 if TYPE_CHECKING:
-    from replicator.api.schema.decisions import DecisionRow
     from replicator.cli.results import DecisionResult, ImpactResult
+    from replicator.formats.decisions import DecisionRow
 
 _WITHDRAWAL_TAKES_NAMES = "the StatefulSet members of a withdrawn cluster lose their DNS names"
 

@@ -9,12 +9,11 @@ import click
 
 from clusters.names import is_dns_label
 from replicator.cli.agent_state import read_entries, read_heads
-from replicator.cli.state_files import read_documents
-from replicator.console import tables as c
-from replicator.console.changes import value_text
-from replicator.console.garbage import collection_paused
-from replicator.console.options import agent_option, format_option
-from replicator.console.output import (
+from replicator.cli.console import tables as c
+from replicator.cli.console.changes import value_text
+from replicator.cli.console.garbage import collection_paused
+from replicator.cli.console.options import agent_option, format_option
+from replicator.cli.console.output import (
     PEOPLE,
     Format,
     connect,
@@ -24,9 +23,10 @@ from replicator.console.output import (
     show_note,
     show_rows,
 )
-from replicator.offline.compare import IN_TRANSIT, Comparison, Side
-from replicator.offline.merge import combine
-from replicator.offline.state import read_state
+from replicator.cli.files.compare import IN_TRANSIT, Comparison, Side
+from replicator.cli.files.merge import combine
+from replicator.cli.files.state import read_state
+from replicator.cli.state_files import read_documents
 
 
 def _subject(row: c.Row) -> str:

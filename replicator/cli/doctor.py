@@ -10,27 +10,27 @@ from typing import TYPE_CHECKING, cast
 import click
 
 from clusters.runtime.problem import Problem
-from replicator.api.views import Selection
 from replicator.cli import left_behind
 from replicator.cli.all_agents import query_all
-from replicator.console.cluster_checks import check_addresses, check_cluster
-from replicator.console.crashing_agents import crashing_agents, explaining_crashes
-from replicator.console.options import agent_option, format_option
-from replicator.console.output import PEOPLE, Format, connect, say, show_document
-from replicator.console.policy_check import (
+from replicator.cli.console.cluster_checks import check_addresses, check_cluster
+from replicator.cli.console.crashing_agents import crashing_agents, explaining_crashes
+from replicator.cli.console.options import agent_option, format_option
+from replicator.cli.console.output import PEOPLE, Format, connect, say, show_document
+from replicator.cli.console.policy_check import (
     NEEDS_CONTEXT,
     check_policies,
     not_checked,
     not_checked_elsewhere,
     policies_json,
 )
-from replicator.diagnosis.codes import Trait
-from replicator.diagnosis.coverage import Coverage, coverage_of
-from replicator.diagnosis.entries import Entry, entries_of
-from replicator.diagnosis.finding import INCOMPLETE
-from replicator.diagnosis.findings import Finding, exit_status
-from replicator.diagnosis.policies.report import PolicyReport
-from replicator.diagnosis.reports import (
+from replicator.reports.api.views import Selection
+from replicator.reports.diagnosis.codes import Trait
+from replicator.reports.diagnosis.coverage import Coverage, coverage_of
+from replicator.reports.diagnosis.entries import Entry, entries_of
+from replicator.reports.diagnosis.finding import INCOMPLETE
+from replicator.reports.diagnosis.findings import Finding, exit_status
+from replicator.reports.diagnosis.policies.report import PolicyReport
+from replicator.reports.diagnosis.reports import (
     Diagnosis,
     Reports,
     answered,
@@ -41,7 +41,7 @@ from replicator.diagnosis.reports import (
     notices_in,
     unchecked,
 )
-from replicator.diagnosis.wording import names_of
+from replicator.reports.diagnosis.wording import names_of
 from replicator.units import plural
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ from replicator.errors import ReplicatorError
 from replicator.units import plural
 
 if TYPE_CHECKING:
-    from replicator.api.schema.decisions import TakenDecision
-    from replicator.api.schema.impact import DrainProgress
     from replicator.cli.results import WaitKeys
+    from replicator.formats.decisions import TakenDecision
+    from replicator.formats.impact import DrainProgress
 
     Answers = Mapping[str, DrainProgress | ReplicatorError]
 

@@ -5,16 +5,16 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from replicator.cli.all_agents import ask_each
+from replicator.cli.console.output import connect, show_note
 from replicator.cli.drain_confirmations import Confirmations
-from replicator.console.output import connect, show_note
 from replicator.errors import ReplicatorError
 from replicator.units import listed
 
 if TYPE_CHECKING:
-    from replicator.api.schema.decisions import TakenDecision
-    from replicator.api.schema.impact import DrainProgress
     from replicator.cli.drain_confirmations import Answers
     from replicator.cli.results import WaitKeys
+    from replicator.formats.decisions import TakenDecision
+    from replicator.formats.impact import DrainProgress
 
 _POLL_SECONDS = 0.2
 _PROGRESS_SECONDS = 1.0

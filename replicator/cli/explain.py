@@ -7,12 +7,10 @@ import click
 
 from replicator.cli import open_connections
 from replicator.cli.all_agents import ask_each
-from replicator.cli.explain_cause import complete_cause, show_cause
-from replicator.cli.explain_probe import check_probes, show_probes
-from replicator.console import tables
-from replicator.console.caveats import silent_clusters
-from replicator.console.options import agent_option, at_option, format_option
-from replicator.console.output import (
+from replicator.cli.console import tables
+from replicator.cli.console.caveats import silent_clusters
+from replicator.cli.console.options import agent_option, at_option, format_option
+from replicator.cli.console.output import (
     PEOPLE,
     Format,
     connect,
@@ -22,20 +20,22 @@ from replicator.console.output import (
     show_document,
     show_rows,
 )
-from replicator.console.policy_check import (
+from replicator.cli.console.policy_check import (
     NEEDS_CONTEXT,
     check_policies,
     policies_json,
     show_policies,
 )
-from replicator.console.suggestions import no_endpoint, service_name
-from replicator.diagnosis.policies.report import PolicyReport
-from replicator.diagnosis.steps import Step, Trace
+from replicator.cli.console.suggestions import no_endpoint, service_name
+from replicator.cli.explain_cause import complete_cause, show_cause
+from replicator.cli.explain_probe import check_probes, show_probes
 from replicator.errors import CheckFailedError, InputError, ReplicatorError
+from replicator.reports.diagnosis.policies.report import PolicyReport
+from replicator.reports.diagnosis.steps import Step, Trace
 
 if TYPE_CHECKING:
-    from replicator.api.schema.explain import ExplainedRoute
     from replicator.cli.results import CountedConnections, ExplainResult
+    from replicator.formats.explain import ExplainedRoute
     from replicator.formats.traces import TraceRow
 
 

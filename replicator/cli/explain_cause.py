@@ -4,20 +4,20 @@ from math import inf
 from typing import TYPE_CHECKING, cast
 
 from clusters.runtime.problem import Problem
-from replicator.api.address import parse_address
-from replicator.api.client import AgentClient
+from replicator.address import parse_address
 from replicator.cli.all_agents import ask_each
-from replicator.console.output import connect, say
-from replicator.diagnosis.coverage import coverage_of
-from replicator.diagnosis.findings import LATE_SECONDS
-from replicator.diagnosis.steps import Trace, not_exported, with_export_cause
+from replicator.cli.console.output import connect, say
 from replicator.errors import ReplicatorError, UnreachableError
+from replicator.reports.api.client import AgentClient
+from replicator.reports.diagnosis.coverage import coverage_of
+from replicator.reports.diagnosis.findings import LATE_SECONDS
+from replicator.reports.diagnosis.steps import Trace, not_exported, with_export_cause
 from replicator.units import listed
 
 if TYPE_CHECKING:
-    from replicator.api.schema.explain import Explanation
     from replicator.cli.results import ExplainResult, FailedOptIn
     from replicator.formats.errors import ErrorText
+    from replicator.formats.explain import Explanation
 
 _PATIENCE_SECONDS = 2.0
 

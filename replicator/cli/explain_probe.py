@@ -5,16 +5,16 @@ from itertools import groupby
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
-from replicator.api.address import TcpAddress
-from replicator.console import tables as c
-from replicator.console.output import Format, say, show_rows
-from replicator.diagnosis.mtu_findings import black_hole, mtu_cure
-from replicator.diagnosis.probe_findings import NODE_PORT_HINT
+from replicator.address import TcpAddress
+from replicator.cli.console import tables as c
+from replicator.cli.console.output import Format, say, show_rows
 from replicator.errors import CheckFailedError
 from replicator.formats import Json
+from replicator.reports.diagnosis.mtu_findings import black_hole, mtu_cure
+from replicator.reports.diagnosis.probe_findings import NODE_PORT_HINT
 
 if TYPE_CHECKING:
-    from replicator.api.schema.explain_probe import ProbeReport, ProbeResult
+    from replicator.formats.explain_probe import ProbeReport, ProbeResult
     from replicator.formats.mtu import MtuResult
 
 

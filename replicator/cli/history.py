@@ -9,20 +9,11 @@ from typing import TYPE_CHECKING
 import click
 
 from clusters.runtime.durations import parse_duration
-from replicator.api.client import AgentClient
 from replicator.cli.all_agents import ask_each, query_all
-from replicator.cli.explain import parse_subject
-from replicator.cli.history_routes import (
-    RouteRecord,
-    extent,
-    fetch_routes,
-    route_rows,
-    routing_event,
-)
-from replicator.console import tables as c
-from replicator.console.caveats import silent_clusters
-from replicator.console.changes import value_text
-from replicator.console.options import (
+from replicator.cli.console import tables as c
+from replicator.cli.console.caveats import silent_clusters
+from replicator.cli.console.changes import value_text
+from replicator.cli.console.options import (
     agent_option,
     at_option,
     count_option,
@@ -30,7 +21,7 @@ from replicator.console.options import (
     interval_option,
     watch_option,
 )
-from replicator.console.output import (
+from replicator.cli.console.output import (
     PEOPLE,
     Format,
     connect,
@@ -40,15 +31,24 @@ from replicator.console.output import (
     show_note,
     show_rows,
 )
-from replicator.console.suggestions import no_endpoint
-from replicator.diagnosis.coverage import coverage_of
+from replicator.cli.console.suggestions import no_endpoint
+from replicator.cli.explain import parse_subject
+from replicator.cli.history_routes import (
+    RouteRecord,
+    extent,
+    fetch_routes,
+    route_rows,
+    routing_event,
+)
 from replicator.errors import InputError, NotFoundError, RefusedError, ReplicatorError
 from replicator.formats import Json
-from replicator.origins.decisions import EVACUATE, ORDERS_PER_MILLISECOND
+from replicator.gossip.origins.decisions import EVACUATE, ORDERS_PER_MILLISECOND
+from replicator.reports.api.client import AgentClient
+from replicator.reports.diagnosis.coverage import coverage_of
 
 if TYPE_CHECKING:
-    from replicator.api.schema.decisions import FormerDecision
-    from replicator.api.schema.endpoints import EndpointHistory, PastChange, RouteChange
+    from replicator.formats.decisions import FormerDecision
+    from replicator.formats.endpoints import EndpointHistory, PastChange, RouteChange
     from replicator.formats.items import EndpointItem
 
 _LATEST_NS = 2**63 - 1

@@ -4,13 +4,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypedDict
 
-from replicator.api.client import AgentClient
 from replicator.errors import UnreachableError
 from replicator.formats import Json
+from replicator.reports.api.client import AgentClient
 from replicator.units import listed, moment, spoken
 
 if TYPE_CHECKING:
-    from replicator.api.schema.endpoints import PastRoute, RouteChange
+    from replicator.formats.endpoints import PastRoute, RouteChange
 
 _MOST_PAGES = 10_000
 _TOGETHER_NS = 2_000_000_000
@@ -19,7 +19,7 @@ _MOST_NAMES = 3
 
 
 class RouteRecord(TypedDict):
-    """All pages of :class:`~replicator.api.schema.endpoints.PastRoutes`, oldest route first."""
+    """All pages of :class:`~replicator.formats.endpoints.PastRoutes`, oldest route first."""
 
     items: list[PastRoute]
     began: str

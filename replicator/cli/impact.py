@@ -9,11 +9,26 @@ from typing import TYPE_CHECKING
 
 import click
 
-from replicator.api.client import nonsense
-from replicator.api.schema.impact import DRAIN, EVACUATE, OUTAGE, SELECTOR_CAUSE, WhatIf
 from replicator.cli import left_behind
 from replicator.cli.all_agents import ask_each
 from replicator.cli.cluster_names import recognizing_zones
+from replicator.cli.console.options import (
+    agent_option,
+    format_option,
+    known_clusters,
+    service_option,
+)
+from replicator.cli.console.output import (
+    PEOPLE,
+    Format,
+    connect,
+    say,
+    selection,
+    show_document,
+    table,
+)
+from replicator.cli.console.policy_check import policies_json
+from replicator.cli.console.suggestions import service_name, suggesting_services
 from replicator.cli.impact_members import (
     answering_members,
     losing_names,
@@ -23,26 +38,16 @@ from replicator.cli.impact_members import (
 from replicator.cli.impact_policies import check_moves, show_moves
 from replicator.cli.own_clients import own_client_notes, own_clients
 from replicator.cli.verdicts import prediction_error
-from replicator.console.options import agent_option, format_option, known_clusters, service_option
-from replicator.console.output import (
-    PEOPLE,
-    Format,
-    connect,
-    say,
-    selection,
-    show_document,
-    table,
-)
-from replicator.console.policy_check import policies_json
-from replicator.console.suggestions import service_name, suggesting_services
-from replicator.diagnosis.family_findings import cannot_check, never_accepted
 from replicator.errors import CheckFailedError, ReplicatorError
+from replicator.formats.impact import DRAIN, EVACUATE, OUTAGE, SELECTOR_CAUSE, WhatIf
 from replicator.formats.routing import FamilyState
+from replicator.reports.api.client import nonsense
+from replicator.reports.diagnosis.family_findings import cannot_check, never_accepted
 from replicator.units import listed, plural
 
 if TYPE_CHECKING:
     from replicator.cli.results import ImpactItem, ImpactResult, Unmoved
-    from replicator.diagnosis.coverage import Unchecked
+    from replicator.reports.diagnosis.coverage import Unchecked
 
     Predictions = Mapping[str, tuple[list[ImpactItem], bool] | ReplicatorError]
     """Each cluster's result of :func:`impact_at`."""

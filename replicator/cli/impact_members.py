@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from replicator.console.suggestions import service_name
+from replicator.cli.console.suggestions import service_name
 from replicator.units import listed, plural
 
 if TYPE_CHECKING:

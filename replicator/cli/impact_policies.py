@@ -4,10 +4,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from replicator.console.output import say
-from replicator.console.policy_check import check_policies, not_checked_elsewhere, show_policies
-from replicator.console.suggestions import service_name
-from replicator.diagnosis.policies.report import PolicyReport
+from replicator.cli.console.output import say
+from replicator.cli.console.policy_check import check_policies, not_checked_elsewhere, show_policies
+from replicator.cli.console.suggestions import service_name
+from replicator.reports.diagnosis.policies.report import PolicyReport
 
 if TYPE_CHECKING:
     from replicator.cli.results import ImpactItem

@@ -21,14 +21,13 @@ import click
 import yaml
 
 from crdt.stamp import is_label
-from replicator.api.address import TcpAddress, UnixAddress, is_loopback, parse_address
+from replicator.address import TcpAddress, UnixAddress, is_loopback, parse_address
 from replicator.cli.advertising import SETTING, Advertise, inherited_mode, mode_of
+from replicator.cli.console.options import PATH, ValueChoice
+from replicator.cli.console.output import say
 from replicator.config import load_config
-from replicator.console.options import PATH, ValueChoice
-from replicator.console.output import say
 from replicator.errors import ConfigError, InputError, PkiError
-from replicator.paths import exists
-from replicator.transport.certificate_authority import (
+from replicator.gossip.transport.certificate_authority import (
     Authority,
     create_ca,
     issue,
@@ -39,8 +38,9 @@ from replicator.transport.certificate_authority import (
     save_operator,
     save_pair,
 )
-from replicator.transport.certificate_check import rfc3339
-from replicator.transport.pem import load_certificates, make_folder, write_new
+from replicator.gossip.transport.certificate_check import rfc3339
+from replicator.gossip.transport.pem import load_certificates, make_folder, write_new
+from replicator.paths import exists
 
 AUTHORITY_FOLDER = "ca"
 OPERATOR_FOLDER = "operator"

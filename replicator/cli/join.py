@@ -12,13 +12,13 @@ from typing import Any
 import click
 
 from replicator.cli.advertising import compare_clusters
+from replicator.cli.console.cluster_access import NAMESPACE, OPERATOR_SECRET, kubectl
+from replicator.cli.console.options import PATH
+from replicator.cli.console.output import say, show_note, warn
 from replicator.cli.join_check import TLS_SECRET, JoinCheck, Target
 from replicator.cli.join_node_agents import PRIVILEGED, NodeAgentAdmission
-from replicator.console.cluster_access import NAMESPACE, OPERATOR_SECRET, kubectl
-from replicator.console.options import PATH
-from replicator.console.output import say, show_note, warn
 from replicator.errors import InputError, PkiError
-from replicator.transport.certificate_check import check, is_about_dates
+from replicator.gossip.transport.certificate_check import check, is_about_dates
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _FILES = ("tls.crt", "tls.key", "ca.crt")

@@ -11,10 +11,10 @@ import click
 
 from clusters.runtime.fairness import in_turns
 from replicator.cli.all_agents import query_all
-from replicator.console import tables as c
-from replicator.console.numbers import minutes
-from replicator.console.options import agent_option, format_option
-from replicator.console.output import (
+from replicator.cli.console import tables as c
+from replicator.cli.console.numbers import minutes
+from replicator.cli.console.options import agent_option, format_option
+from replicator.cli.console.output import (
     PEOPLE,
     Format,
     say,
@@ -22,9 +22,9 @@ from replicator.console.output import (
     show_note,
     show_rows,
 )
-from replicator.diagnosis.coverage import coverage_of
 from replicator.errors import ReplicatorError
 from replicator.formats import Json
+from replicator.reports.diagnosis.coverage import coverage_of
 from replicator.units import plural
 
 if TYPE_CHECKING:

@@ -6,11 +6,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from replicator.api.client import AgentClient
-from replicator.api.views import Selection
-from replicator.console import tables as c
-from replicator.console.caveats import listing_notes, silent_clusters
-from replicator.console.options import (
+from replicator.cli.console import tables as c
+from replicator.cli.console.caveats import listing_notes, silent_clusters
+from replicator.cli.console.options import (
     agent_option,
     at_option,
     cluster_option,
@@ -21,7 +19,7 @@ from replicator.console.options import (
     service_argument,
     watch_option,
 )
-from replicator.console.output import (
+from replicator.cli.console.output import (
     PEOPLE,
     Format,
     connect,
@@ -34,12 +32,14 @@ from replicator.console.output import (
     show_note,
     show_rows,
 )
-from replicator.console.suggestions import no_endpoint, service_name, unknown_names
+from replicator.cli.console.suggestions import no_endpoint, service_name, unknown_names
 from replicator.errors import CheckFailedError, LaggedError
 from replicator.formats import Json
+from replicator.reports.api.client import AgentClient
+from replicator.reports.api.views import Selection
 
 if TYPE_CHECKING:
-    from replicator.api.schema.endpoints import ChangeEvent
+    from replicator.formats.endpoints import ChangeEvent
     from replicator.formats.items import EndpointItem
 
 _SIGNS = {"add": "+", "remove": "-"}

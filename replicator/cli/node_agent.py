@@ -25,7 +25,7 @@ def node_agent(config_map: str, namespace: str, address: str, port: int) -> None
 
     The Helm chart runs this command on every node if nodeAgent.enabled is true.
     """
-    from replicator.node_agent.run import run  # noqa: PLC0415 - keeps --help quick
+    from replicator.dataplane.node_agent.run import run  # noqa: PLC0415 - keeps --help quick
 
     log_to_stderr()
     asyncio.run(run(namespace, config_map, address, port))

@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from replicator.api.schema.impact import SELECTOR_CAUSE
-from replicator.console.suggestions import service_name
+from replicator.cli.console.suggestions import service_name
+from replicator.formats.impact import SELECTOR_CAUSE
 from replicator.units import listed
 
 if TYPE_CHECKING:

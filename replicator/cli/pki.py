@@ -5,11 +5,10 @@ from pathlib import Path
 
 import click
 
-from replicator.console.options import PATH, ValueChoice
-from replicator.console.output import ReportFormat, emit, say, warn
+from replicator.cli.console.options import PATH, ValueChoice
+from replicator.cli.console.output import ReportFormat, emit, say, warn
 from replicator.errors import CheckFailedError, InputError
-from replicator.paths import exists
-from replicator.transport.certificate_authority import (
+from replicator.gossip.transport.certificate_authority import (
     AUTHORITY_DAYS,
     CLUSTER_DAYS,
     OPERATOR_DAYS,
@@ -22,7 +21,8 @@ from replicator.transport.certificate_authority import (
     save_operator,
     save_pair,
 )
-from replicator.transport.certificate_check import CertificateReport, check, rfc3339
+from replicator.gossip.transport.certificate_check import CertificateReport, check, rfc3339
+from replicator.paths import exists
 from replicator.units import plural, spoken
 
 _LONGEST_DAYS = 36500

@@ -2,9 +2,8 @@
 
 import click
 
-from replicator.api.server import released
-from replicator.console.options import agent_option, format_option, service_option
-from replicator.console.output import (
+from replicator.cli.console.options import agent_option, format_option, service_option
+from replicator.cli.console.output import (
     PEOPLE,
     Format,
     connect,
@@ -13,7 +12,8 @@ from replicator.console.output import (
     show_document,
     show_note,
 )
-from replicator.console.suggestions import unknown_names
+from replicator.cli.console.suggestions import unknown_names
+from replicator.reports.api.server import released
 from replicator.units import plural
 
 

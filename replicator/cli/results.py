@@ -6,16 +6,16 @@ this module only for type checking, which keeps their start-up short.
 
 from typing import NotRequired, TypedDict
 
-from replicator.api.schema.connections import FormerRoute, OpenConnections, Uncounted
-from replicator.api.schema.decisions import TakenDecision
-from replicator.api.schema.explain import Explanation
-from replicator.api.schema.explain_probe import ProbeReport
-from replicator.api.schema.impact import ImpactRow
-from replicator.diagnosis.coverage import Coverage, Unchecked
-from replicator.diagnosis.policies.report import PolicyKeys
 from replicator.formats import Json
+from replicator.formats.connections import FormerRoute, OpenConnections, Uncounted
+from replicator.formats.decisions import TakenDecision
 from replicator.formats.errors import ErrorText
+from replicator.formats.explain import Explanation
+from replicator.formats.explain_probe import ProbeReport
+from replicator.formats.impact import ImpactRow
 from replicator.formats.routing import ServiceSample
+from replicator.reports.diagnosis.coverage import Coverage, Unchecked
+from replicator.reports.diagnosis.policies.report import PolicyKeys
 
 
 class CountedConnections(TypedDict):

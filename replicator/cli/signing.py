@@ -6,15 +6,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from replicator.api.client import AgentClient
 from replicator.cli.cluster_names import recognizing_zones
-from replicator.console.output import (
+from replicator.cli.console.output import (
     Format,
     connect,
 )
-from replicator.console.suggestions import suggesting_services
+from replicator.cli.console.suggestions import suggesting_services
 from replicator.errors import InputError, PkiError, ProtocolError, RefusedError
-from replicator.origins.decisions import (
+from replicator.gossip.origins.decisions import (
     ADMITTED,
     CLOSE,
     EVACUATE,
@@ -28,8 +27,8 @@ from replicator.origins.decisions import (
     parse,
     subject_of,
 )
-from replicator.protocol.identity import OperatorIdentity, speaker_of
-from replicator.protocol.signatures import (
+from replicator.gossip.protocol.identity import OperatorIdentity, speaker_of
+from replicator.gossip.protocol.signatures import (
     CertificateSigner,
     Period,
     TrustStore,
@@ -37,12 +36,13 @@ from replicator.protocol.signatures import (
     der,
     read_chain,
 )
-from replicator.transport.pem import load_certificates, load_key
+from replicator.gossip.transport.pem import load_certificates, load_key
+from replicator.reports.api.client import AgentClient
 from replicator.units import parse_duration
 
 if TYPE_CHECKING:
-    from replicator.api.schema.decisions import DecisionRow
     from replicator.cli.results import DecisionResult
+    from replicator.formats.decisions import DecisionRow
 
 
 class Options(NamedTuple):

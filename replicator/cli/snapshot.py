@@ -9,13 +9,11 @@ from pathlib import Path
 import click
 
 from clusters.runtime.json_values import mapping
-from replicator.cli.diff import diff
-from replicator.cli.state_files import merge_documents, read_documents
-from replicator.console import tables as c
-from replicator.console.caveats import silent_clusters
-from replicator.console.garbage import collection_paused
-from replicator.console.options import ValueChoice, agent_option, format_option
-from replicator.console.output import (
+from replicator.cli.console import tables as c
+from replicator.cli.console.caveats import silent_clusters
+from replicator.cli.console.garbage import collection_paused
+from replicator.cli.console.options import ValueChoice, agent_option, format_option
+from replicator.cli.console.output import (
     PEOPLE,
     STDIN,
     DocumentFormat,
@@ -29,15 +27,17 @@ from replicator.console.output import (
     show_rows,
     shown_name,
 )
+from replicator.cli.diff import diff
+from replicator.cli.files.merge import combine, document_of, origin_row
+from replicator.cli.files.state import read_state
+from replicator.cli.files.verify import Verdict, verify
+from replicator.cli.state_files import merge_documents, read_documents
 from replicator.errors import InputError, PkiError
 from replicator.formats.items import item_of
 from replicator.formats.plan_input import checked_document
 from replicator.formats.snapshot import Snapshot, parse
-from replicator.offline.merge import combine, document_of, origin_row
-from replicator.offline.state import read_state
-from replicator.offline.verify import Verdict, verify
-from replicator.protocol.signatures import TrustStore
-from replicator.transport.pem import parse_certificates
+from replicator.gossip.protocol.signatures import TrustStore
+from replicator.gossip.transport.pem import parse_certificates
 from replicator.units import plural
 
 file_argument = click.argument("file", help="A snapshot; - is stdin.")

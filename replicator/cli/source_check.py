@@ -14,10 +14,10 @@ from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.medium import Medium
 from clusters.reading.opt_in import BAD_ANNOTATION, IGNORED_EXPORT, IGNORED_POLICY
 from replicator.agent.storage.journal import OWN_FILE, peek
-from replicator.agent.views.ignored_manifests import ignored_objects, keys_of
 from replicator.config import Config
-from replicator.routing.applicability import applicable_policy
-from replicator.routing.model import Output
+from replicator.failover.routing.applicability import applicable_policy
+from replicator.failover.routing.model import Output
+from replicator.reports.views.ignored_manifests import ignored_objects, keys_of
 
 
 def source_warnings(config: Config, directory: Path) -> Iterator[str]:

@@ -4,10 +4,10 @@ import time
 from collections.abc import Iterable, Iterator
 from itertools import starmap
 
-from replicator.console.output import read_file, show_note, shown_name
+from replicator.cli.console.output import read_file, show_note, shown_name
+from replicator.cli.files.merge import merge, merge_notes
+from replicator.cli.files.state import State, read_state
 from replicator.formats.documents import parse_file
-from replicator.offline.merge import merge, merge_notes
-from replicator.offline.state import State, read_state
 
 
 def read_documents(*names: str) -> Iterator[tuple[object, str]]:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
-from replicator.console import tables as c
-from replicator.console.options import (
+from replicator.cli.console import tables as c
+from replicator.cli.console.options import (
     agent_option,
     at_option,
     count_option,
@@ -19,7 +19,7 @@ from replicator.console.options import (
     interval_option,
     watch_option,
 )
-from replicator.console.output import (
+from replicator.cli.console.output import (
     PEOPLE,
     Format,
     connect,
@@ -30,23 +30,23 @@ from replicator.console.output import (
     show_note,
     show_rows,
 )
-from replicator.diagnosis.codes import Trait
-from replicator.diagnosis.document import routing_of
-from replicator.diagnosis.entries import entries_of
-from replicator.diagnosis.findings import (
+from replicator.reports.diagnosis.codes import Trait
+from replicator.reports.diagnosis.document import routing_of
+from replicator.reports.diagnosis.entries import entries_of
+from replicator.reports.diagnosis.findings import (
     Finding,
     exit_status,
     findings_of,
     notices_of,
 )
-from replicator.diagnosis.reports import diagnosis_of, examine, with_unasked
+from replicator.reports.diagnosis.reports import diagnosis_of, examine, with_unasked
 from replicator.units import plural, spoken
 
 if TYPE_CHECKING:
-    from replicator.api.schema.decisions import DecisionRow
-    from replicator.diagnosis.document import StatusResponse
+    from replicator.formats.decisions import DecisionRow
     from replicator.formats.routing import RoutingStatus
     from replicator.formats.status import AgentRow, ShadowRow, SideRow
+    from replicator.reports.diagnosis.document import StatusResponse
 
 
 class _Cause(NamedTuple):

@@ -6,11 +6,11 @@ A bad answer exits with 1. One that is good, but lacks a cluster, exits with 3.
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from replicator.api.schema.impact import EVACUATE, WhatIf
+from replicator.cli.console.suggestions import service_name
 from replicator.cli.impact_members import with_members
-from replicator.console.suggestions import service_name
-from replicator.diagnosis.coverage import ASK_A_HUB
 from replicator.errors import CheckFailedError, ReplicatorError, UnreachableError
+from replicator.formats.impact import EVACUATE, WhatIf
+from replicator.reports.diagnosis.coverage import ASK_A_HUB
 from replicator.units import listed
 
 if TYPE_CHECKING:

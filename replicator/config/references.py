@@ -9,7 +9,7 @@ from clusters.addresses import EVERY_OTHER
 from clusters.runtime.problem import Problem
 from replicator.config.settings import Config
 from replicator.errors import did_you_mean
-from replicator.protocol.revocation import kind_of
+from replicator.gossip.protocol.revocation import kind_of
 
 
 def _references(config: Config) -> Iterator[tuple[str, str, str]]:

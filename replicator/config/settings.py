@@ -31,13 +31,13 @@ from clusters.names import DNS_LABEL
 from clusters.runtime.concurrency import DEFAULT_CEILING
 from clusters.settings import ExportMode, NamespaceFilter
 from crdt.stamp import MAX_LABEL, is_label
-from replicator.api.address import Address, TcpAddress, UnixAddress, is_loopback, parse_address
+from replicator.address import Address, TcpAddress, UnixAddress, is_loopback, parse_address
 from replicator.errors import InputError
-from replicator.protocol.identity import is_trust_domain
-from replicator.routing.staleness import Rule
-from replicator.routing.withdrawals import Guard
-from replicator.transport.credentials import Tls
-from replicator.transport.overload.link_limiter import Bounds
+from replicator.failover.routing.staleness import Rule
+from replicator.failover.routing.withdrawals import Guard
+from replicator.gossip.protocol.identity import is_trust_domain
+from replicator.gossip.transport.credentials import Tls
+from replicator.gossip.transport.overload.link_limiter import Bounds
 from replicator.units import seconds
 
 

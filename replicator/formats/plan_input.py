@@ -16,7 +16,7 @@ from replicator.errors import InputError
 from replicator.formats import Json
 from replicator.formats.items import Item, parse_endpoint, parse_item, parse_tag
 from replicator.formats.snapshot import check_format, decode_raw
-from replicator.origins.decisions import Decision, decision_of
+from replicator.gossip.origins.decisions import Decision, decision_of
 
 CURE = "pass the output of `encode`, `snapshot export` or `snapshot merge`"
 _ELEMENT_FIELDS = 4

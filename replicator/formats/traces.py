@@ -1,4 +1,4 @@
-"""The JSON that says why clients have no endpoint; see :mod:`replicator.diagnosis.trace`."""
+"""Why clients have no endpoint, as JSON; see :mod:`replicator.reports.diagnosis.trace`."""
 
 from typing import NotRequired, TypedDict
 

@@ -26,19 +26,25 @@ from structlog.testing import capture_logs
 from clusters.errors import ClusterUnavailableError
 from clusters.lease.steps import REFUSED, Answer
 from clusters.lease.store import Contact, LeaseClaim, LeaseRecord
-from replicator.agent.build import Parts, build
-from replicator.agent.leader_takeover import Lifecycle
-from replicator.agent.run import run
-from replicator.agent.surroundings import Surroundings
-from replicator.api.address import parse_address
-from replicator.api.client import AgentClient
+from replicator.address import parse_address
 from replicator.config import Config, parse_config
-from replicator.origins.decisions import Decision, Setting, Subject, described, outdoing, parse
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.protocol.identity import PeerIdentity
-from replicator.protocol.signatures import CertificateSigner, der
-from replicator.transport.base import Admit, Dialer, Listener
-from replicator.transport.certificate_authority import (
+from replicator.daemon.build import Parts, build
+from replicator.daemon.leader_takeover import Lifecycle
+from replicator.daemon.run import run
+from replicator.daemon.surroundings import Surroundings
+from replicator.gossip.origins.decisions import (
+    Decision,
+    Setting,
+    Subject,
+    described,
+    outdoing,
+    parse,
+)
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.protocol.signatures import CertificateSigner, der
+from replicator.gossip.transport.base import Admit, Dialer, Listener
+from replicator.gossip.transport.certificate_authority import (
     CLUSTER_DAYS,
     Issued,
     create_ca,
@@ -46,9 +52,10 @@ from replicator.transport.certificate_authority import (
     issue_operator,
     save_pair,
 )
-from replicator.transport.overload.link_limiter import Bounds
-from replicator.transport.overload.load import Load
-from replicator.transport.tls import LiveTls
+from replicator.gossip.transport.overload.link_limiter import Bounds
+from replicator.gossip.transport.overload.load import Load
+from replicator.gossip.transport.tls import LiveTls
+from replicator.reports.api.client import AgentClient
 from testbed.virtual import commands
 from testbed.virtual.directory_clusters import DirectoryClusters
 from testbed.virtual.memory_lease import MemoryLease

@@ -9,9 +9,9 @@ import asyncio
 from collections import Counter, deque
 
 from replicator.errors import RefusedError, TransportError
-from replicator.protocol.fields import FRAME_LIMIT
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.admission import (
+from replicator.gossip.protocol.fields import FRAME_LIMIT
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.admission import (
     DRAINING,
     body_of,
     error_from,
@@ -19,7 +19,7 @@ from replicator.transport.admission import (
     judge,
     own_headers,
 )
-from replicator.transport.base import (
+from replicator.gossip.transport.base import (
     GOING_AWAY,
     HIGH_WATER,
     NORMAL,
@@ -29,8 +29,8 @@ from replicator.transport.base import (
     LinkClosed,
     OnLink,
 )
-from replicator.transport.listener import supervise
-from replicator.transport.overload.link_limiter import Bounds, LinkLimiter
+from replicator.gossip.transport.listener import supervise
+from replicator.gossip.transport.overload.link_limiter import Bounds, LinkLimiter
 
 
 def admit_all(_: PeerIdentity) -> None:
@@ -58,7 +58,7 @@ class _Pipe:
 
 
 class MemoryLink:
-    """:class:`~replicator.transport.base.Link` in memory."""
+    """:class:`~replicator.gossip.transport.base.Link` in memory."""
 
     def __init__(
         self,
@@ -167,7 +167,7 @@ class MemoryLink:
 
 
 class MemoryListener:
-    """:class:`~replicator.transport.base.Listener` in memory."""
+    """:class:`~replicator.gossip.transport.base.Listener` in memory."""
 
     def __init__(
         self,
@@ -225,7 +225,7 @@ class MemoryListener:
 
 
 class MemoryDialer:
-    """:class:`~replicator.transport.base.Dialer` in memory."""
+    """:class:`~replicator.gossip.transport.base.Dialer` in memory."""
 
     def __init__(self, network: MemoryNetwork, identity: PeerIdentity) -> None:
         self._network = network

@@ -6,7 +6,7 @@ from typing import Any
 
 from clusters.model import ServiceKey
 from clusters.names import derived_name
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
 from testbed.virtual.object_store import ObjectStore
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import VirtualClock

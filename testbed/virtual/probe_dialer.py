@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, Self
 
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
 from testbed.virtual.virtual_loop import PROCESS
 
 
@@ -15,7 +15,7 @@ class Dialed(NamedTuple):
 
 
 class ProbeDialer:
-    """A ``replicator.probing.dialer.Dial`` that accepts every probe that no fault covers."""
+    """A prober's ``Dial`` that accepts every probe that no fault covers."""
 
     def __init__(self, rtt: float | Mapping[str, float] = 0.01, *, waits: bool = True) -> None:
         """``rtt`` may differ by agent. Without ``waits``, even a timeout is reported at once."""

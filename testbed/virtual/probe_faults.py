@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from random import Random
 
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
 from testbed.virtual.directory_clusters import Pod
 from testbed.virtual.probe_dialer import ProbeDialer
 

@@ -9,12 +9,12 @@ from typing import Any
 
 from clusters.lease.steps import Answer
 from clusters.lease.store import Contact
-from replicator.transport.base import Admit, Dialer, Listener
-from replicator.transport.certificate_authority import Authority, issue
-from replicator.transport.dialer import TlsDialer
-from replicator.transport.listener import TlsListener
-from replicator.transport.overload.load import Load
-from replicator.transport.pem import certificates_pem, key_pem
+from replicator.gossip.transport.base import Admit, Dialer, Listener
+from replicator.gossip.transport.certificate_authority import Authority, issue
+from replicator.gossip.transport.dialer import TlsDialer
+from replicator.gossip.transport.listener import TlsListener
+from replicator.gossip.transport.overload.load import Load
+from replicator.gossip.transport.pem import certificates_pem, key_pem
 from testbed.kube.ports import free_ports
 from testbed.virtual.agent_harness import CLUSTERS, AgentHarness, _cluster_of
 

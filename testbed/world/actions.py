@@ -12,7 +12,7 @@ from itertools import combinations, count
 from math import ceil
 
 from clusters.runtime.clock import race
-from replicator.origins.decisions import Setting, Subject
+from replicator.gossip.origins.decisions import Setting, Subject
 from testbed.virtual.object_store import key_of
 from testbed.world.cluster import PROXIED_NAMES, Cluster, cluster_of
 from testbed.world.edits import Edit

@@ -8,14 +8,14 @@ from typing import NamedTuple
 
 from clusters.kubernetes.client import WarningLog
 from clusters.model import Manifest
-from replicator.node_agent import orders
-from replicator.node_agent.api import ready_endpoints
-from replicator.node_agent.closer import Closer
-from replicator.node_agent.flows import Flow
-from replicator.node_agent.kube_proxy import Sync
-from replicator.node_agent.liveness import Liveness
-from replicator.node_agent.metrics import NodeMetrics
-from replicator.node_agent.refusals import Refused
+from replicator.dataplane.node_agent import orders
+from replicator.dataplane.node_agent.api import ready_endpoints
+from replicator.dataplane.node_agent.closer import Closer
+from replicator.dataplane.node_agent.flows import Flow
+from replicator.dataplane.node_agent.kube_proxy import Sync
+from replicator.dataplane.node_agent.liveness import Liveness
+from replicator.dataplane.node_agent.metrics import NodeMetrics
+from replicator.dataplane.node_agent.refusals import Refused
 from testbed.world.api_server import ORDERS, MemorySession
 from testbed.world.cluster import PROXIED_NAMES, Cluster
 from testbed.world.infrastructure import Infrastructure
@@ -38,7 +38,7 @@ class Connection(NamedTuple):
 
 
 class ClientNode:
-    """Stands in for ``replicator.node_agent.host.Host``."""
+    """Stands in for ``replicator.dataplane.node_agent.host.Host``."""
 
     def __init__(self, world: Infrastructure, cluster: Cluster) -> None:
         self.connections = {}

@@ -21,15 +21,15 @@ import orjson
 
 from clusters.model import Manifest, ServiceKey
 from clusters.names import derived_name
-from replicator.agent.leader_takeover import Lifecycle
-from replicator.agent.surroundings import Surroundings
-from replicator.api.address import TcpAddress
-from replicator.api.server import OperatorServer
+from replicator.address import TcpAddress
 from replicator.config import parse_config
-from replicator.probing.result import Result
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import Listener
-from replicator.transport.tls import LiveTls
+from replicator.daemon.leader_takeover import Lifecycle
+from replicator.daemon.surroundings import Surroundings
+from replicator.failover.probing.result import Result
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.base import Listener
+from replicator.gossip.transport.tls import LiveTls
+from replicator.reports.api.server import OperatorServer
 from testbed.virtual.agent_harness import AgentHarness, RunningAgent, _context_of
 from testbed.virtual.memory_lease import MemoryLease
 from testbed.virtual.object_store import ObjectStore

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from math import inf
 from random import Random
 
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
 from testbed.world.cluster import Cluster, cluster_of
 from testbed.world.kubernetes import Backend
 from testbed.world.loop import LoopClock

@@ -10,13 +10,13 @@ import orjson
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
 from clusters.runtime.clock import race
-from replicator.agent.build import Parts
-from replicator.api.discovery import DiscoveryServer, prometheus
-from replicator.api.queries import QUERIES, Queries
-from replicator.api.views import Selection
+from replicator.daemon.build import Parts
+from replicator.dataplane.xds.cache import WILDCARD, ResourceCache
+from replicator.dataplane.xds.resources import EDS
 from replicator.errors import NotFoundError, UnreachableError
-from replicator.xds.cache import WILDCARD, ResourceCache
-from replicator.xds.resources import EDS
+from replicator.reports.api.discovery import DiscoveryServer, prometheus
+from replicator.reports.api.queries import QUERIES, Queries
+from replicator.reports.api.views import Selection
 from testbed.world.kubernetes import MAIN_PORT, NAMESPACE, Backend
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from replicator.agent.failover import ProbeSettings
 from replicator.agent.standby_probes.leader import StandbyDial
 from replicator.agent.standby_probes.standby import ProbeResponder
 from replicator.config import Config
-from replicator.protocol.signatures import der
-from replicator.transport.base import Link, LinkClosed
+from replicator.gossip.protocol.signatures import der
+from replicator.gossip.transport.base import Link, LinkClosed
 from testbed.virtual.agent_harness import AgentHarness, RunningAgent
 from testbed.world.infrastructure import Infrastructure
 

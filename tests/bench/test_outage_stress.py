@@ -6,8 +6,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from bench.outage_stress import _VERDICT, LeaderChanges
-from replicator.probing.prober import _log_changes
-from replicator.routing.model import DataPath, Loss
+from replicator.failover.probing.prober import _log_changes
+from replicator.failover.routing.model import DataPath, Loss
 from testbed.install.clusters import Leadership
 
 

@@ -8,12 +8,19 @@ from dataclasses import replace
 from pathlib import Path
 
 from clusters.model import ServiceKey
-from replicator.checkpoint import document
-from replicator.checkpoint.document import KEY, REVISION, Checkpoint, encode
-from replicator.origins.decisions import Decision, Subject
-from replicator.probing.groups import ServicePort
-from replicator.probing.saved_state import ACCEPTED, PathState
-from replicator.routing.model import Cause, DataPath, Loss, Reachability, Verdict, VerdictScope
+from replicator.failover.checkpoint import document
+from replicator.failover.checkpoint.document import KEY, REVISION, Checkpoint, encode
+from replicator.failover.probing.groups import ServicePort
+from replicator.failover.probing.saved_state import ACCEPTED, PathState
+from replicator.failover.routing.model import (
+    Cause,
+    DataPath,
+    Loss,
+    Reachability,
+    Verdict,
+    VerdictScope,
+)
+from replicator.gossip.origins.decisions import Decision, Subject
 
 OWNER = "prod/east"
 

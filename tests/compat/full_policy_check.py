@@ -5,8 +5,8 @@ The module runs as a script against an earlier release, so it imports nothing fr
 
 import json
 
-from replicator.console.policy_check import policies_json
-from replicator.diagnosis.policies.report import BlockingPolicy, ClosedService, PolicyReport
+from replicator.cli.console.policy_check import policies_json
+from replicator.reports.diagnosis.policies.report import BlockingPolicy, ClosedService, PolicyReport
 
 SERVICES, CLUSTERS = ("shop/cart",), ("east",)
 FIX = {"manifest": {}, "others": ("shop/batch",), "other_count": 1}

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from replicator.checkpoint.document import KEY, REVISION, decode, encode
+from replicator.failover.checkpoint.document import KEY, REVISION, decode, encode
 from tests.compat.agents import FIXTURES
 from tests.compat.full_checkpoint import OWNER, full_checkpoint
 from tests.compat.releases import COMMITS, PREVIOUS

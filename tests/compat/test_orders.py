@@ -4,9 +4,9 @@ import runpy
 
 import pytest
 
-from replicator.node_agent import orders
+from replicator.dataplane.node_agent import orders
 from tests.compat.releases import COMMITS, PREVIOUS
-from tests.replicator.node_agent.example_orders import ALL, NOW, OUTAGE
+from tests.replicator.dataplane.node_agent.example_orders import ALL, NOW, OUTAGE
 from tests.support.memory_config_map import MemoryConfigMap
 
 EARLIER = orders.Document(NOW - 1, (OUTAGE,))

@@ -13,7 +13,7 @@ from replicator.agent.storage.journal import Journal
 from replicator.cli.main import main
 from replicator.config import parse_config, unknown_variables
 from replicator.errors import JournalError
-from replicator.origins import unsigned_decisions
+from replicator.gossip.origins import unsigned_decisions
 from tests.compat.agents import FIXTURES
 from tests.compat.releases import RELEASES
 

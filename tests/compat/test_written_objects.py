@@ -5,10 +5,10 @@ import json
 import pytest
 
 from clusters.runtime.clock import SystemClock
-from replicator.companions.known_ports import KnownPorts
+from replicator.dataplane.companions.known_ports import KnownPorts
 from tests.compat.agents import FIXTURES
 from tests.compat.written_objects import NODE_PORTS, FolderStore
-from tests.replicator.controllers.members import HEADLESS, names, publish, run_locally
+from tests.replicator.failover.controllers.members import HEADLESS, names, publish, run_locally
 from tests.support.routing_harness import RoutingHarness
 
 

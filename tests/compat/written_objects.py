@@ -11,9 +11,9 @@ from pathlib import Path
 
 from clusters.model import ServiceKey
 from clusters.runtime.clock import SystemClock
-from replicator.companions.index import ServicePort
-from replicator.companions.known_ports import KnownPorts
-from tests.replicator.controllers.members import clashing, publish
+from replicator.dataplane.companions.index import ServicePort
+from replicator.dataplane.companions.known_ports import KnownPorts
+from tests.replicator.failover.controllers.members import clashing, publish
 from tests.support.routing_harness import RoutingHarness
 
 NODE_PORTS = {

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from replicator.errors import RefusedError, TransportError
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import (
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.base import (
     HIGH_WATER,
     Admit,
     Link,
@@ -20,7 +20,7 @@ from replicator.transport.base import (
     PeerRefusedError,
     Refusal,
 )
-from replicator.transport.overload.link_limiter import Bounds
+from replicator.gossip.transport.overload.link_limiter import Bounds
 from testbed.virtual.memory_transport import admit_all
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.waiting import eventually

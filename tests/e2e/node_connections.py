@@ -2,7 +2,7 @@
 
 import select
 
-from replicator.node_agent.kube_proxy import Sync
+from replicator.dataplane.node_agent.kube_proxy import Sync
 
 
 async def synced():

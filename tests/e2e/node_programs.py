@@ -2,7 +2,7 @@
 
 import sys
 
-from replicator.node_agent.kube_proxy import KubeProxy
+from replicator.dataplane.node_agent.kube_proxy import KubeProxy
 from testbed.kube.build import selected_version
 from testbed.kube.control_plane import COLLECTIONS
 from testbed.kube.processes import Program
@@ -14,7 +14,7 @@ SLICES = "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices"
 USER = "system:serviceaccount:shop:default"
 OUTSIDE_A_POD = """
 import asyncio, sys
-from replicator.node_agent.run import ApiConnection, run
+from replicator.dataplane.node_agent.run import ApiConnection, run
 connect, path = ApiConnection.from_kubeconfig, sys.argv[1]
 ApiConnection.from_kubeconfig = lambda _, context, **rest: connect(path, context, **rest)
 asyncio.run(run("shop", "orders", "127.0.0.1", 7483))

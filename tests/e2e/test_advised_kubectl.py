@@ -8,7 +8,7 @@ import subprocess
 import pytest
 import pytest_asyncio
 
-from replicator.console.cluster_checks import check_cluster
+from replicator.cli.console.cluster_checks import check_cluster
 from testbed.kube import tools
 from testbed.kube.control_plane import ControlPlane
 from testbed.nodes.programs import kubernetes

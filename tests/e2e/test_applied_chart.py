@@ -12,10 +12,10 @@ from contextlib import AsyncExitStack
 import pytest
 import pytest_asyncio
 
-from replicator.connections.dispatcher import TIMERS_KEY
-from replicator.console import policy_check
-from replicator.node_agent import orders
-from replicator.node_agent.report import TOKEN_KEY
+from replicator.cli.console import policy_check
+from replicator.dataplane.connections.dispatcher import TIMERS_KEY
+from replicator.dataplane.node_agent import orders
+from replicator.dataplane.node_agent.report import TOKEN_KEY
 from testbed.agent_programs import Agents, change_config
 from testbed.kube import tools
 from testbed.kube.control_plane import ControlPlane

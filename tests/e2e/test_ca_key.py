@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from replicator.api.queries import QUERIES
+from replicator.reports.api.queries import QUERIES
 from testbed.waiting import eventually
 
 from .xds_testbed import EAST, WEST, XdsTestbed, east_on_kubernetes, get, isolated

@@ -6,8 +6,8 @@ import shutil
 
 import pytest
 
-from replicator.checkpoint.document import KEY, MAX_BYTES
 from replicator.config import load_config
+from replicator.failover.checkpoint.document import KEY, MAX_BYTES
 from testbed.agents import ACCOUNT, Mesh
 from testbed.kube.control_plane import ControlPlane
 from testbed.objects import (

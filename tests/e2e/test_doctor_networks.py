@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from replicator.transport.certificate_authority import create_ca, issue, save_pair
+from replicator.gossip.transport.certificate_authority import create_ca, issue, save_pair
 from testbed.lone_node import Namespace, missing
 from testbed.waiting import wait_for
 from tests.replicator.cli.command import run

@@ -9,8 +9,8 @@ import pytest
 import pytest_asyncio
 import yaml
 
+from replicator.cli.console.cluster_checks import check_addresses, check_cluster
 from replicator.cli.main import main
-from replicator.console.cluster_checks import check_addresses, check_cluster
 from testbed.kube import tools
 from testbed.kube.control_plane import ControlPlane
 from testbed.kube.crds import multicluster_crds

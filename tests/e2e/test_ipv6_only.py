@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 import aiohttp
 import pytest
 
-from replicator.probing.dialer import dial_tcp
-from replicator.probing.result import Result
-from replicator.transport.certificate_authority import create_ca, issue, save_pair
+from replicator.failover.probing.dialer import dial_tcp
+from replicator.failover.probing.result import Result
+from replicator.gossip.transport.certificate_authority import create_ca, issue, save_pair
 from testbed import logging_servers
 from testbed.kube.control_plane import ControlPlane
 from testbed.kube.processes import Program

@@ -10,9 +10,9 @@ import os
 import pytest
 import yaml
 
-from replicator.console import policy_check
-from replicator.console.address_ranges import read_ranges
-from replicator.console.cluster_checks import check_addresses
+from replicator.cli.console import policy_check
+from replicator.cli.console.address_ranges import read_ranges
+from replicator.cli.console.cluster_checks import check_addresses
 from replicator.lab.chaos.cluster import Cluster
 from testbed.kube import build, tools
 from tests.replicator.cli.command import run

@@ -10,7 +10,7 @@ import pytest
 import pytest_asyncio
 import yaml
 
-from replicator.console.cluster_access import AGENTS
+from replicator.cli.console.cluster_access import AGENTS
 from replicator.errors import UnreachableError
 from replicator.lab.chaos.cluster import Cluster
 from testbed.agent_programs import COMMAND, ROOT

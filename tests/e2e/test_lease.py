@@ -11,8 +11,8 @@ import yaml
 
 from clusters.errors import ClusterUnavailableError, LeaseConflictError
 from clusters.lease.store import Contact, LeaseClaim
-from replicator.api.address import parse_address
-from replicator.api.client import AgentClient
+from replicator.address import parse_address
+from replicator.reports.api.client import AgentClient
 from testbed.agent_programs import agent_of, change_config, init
 from testbed.agents import ACCOUNT
 from testbed.kube.api import Api

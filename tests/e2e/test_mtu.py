@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from replicator.mtu.echo import SOCKETS
-from replicator.mtu.path_test import Outcome, measure
+from replicator.dataplane.mtu.echo import SOCKETS
+from replicator.dataplane.mtu.path_test import Outcome, measure
 from testbed.lone_node import IPV4, IPV6, missing
 from testbed.tunnel import Tunnel
 from testbed.tunnel_agents import PORT, Clusterset, serve

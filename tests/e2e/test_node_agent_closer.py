@@ -10,10 +10,10 @@ from types import SimpleNamespace
 import pytest
 
 from clusters.runtime.clock import SystemClock
-from replicator.node_agent.closer import Closer
-from replicator.node_agent.host import Host
-from replicator.node_agent.metrics import NodeMetrics
-from replicator.node_agent.orders import Document, Order, Target
+from replicator.dataplane.node_agent.closer import Closer
+from replicator.dataplane.node_agent.host import Host
+from replicator.dataplane.node_agent.metrics import NodeMetrics
+from replicator.dataplane.node_agent.orders import Document, Order, Target
 from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
 from testbed.waiting import eventually
 from tests.e2e.node_connections import is_reset, synced, works

@@ -15,10 +15,10 @@ import pytest
 from aiohttp import web
 
 from clusters.runtime.clock import SystemClock
-from replicator.node_agent import data_plane, run
-from replicator.node_agent.host import Host
-from replicator.node_agent.kube_proxy import KubeProxy
-from replicator.node_agent.metrics import NodeMetrics
+from replicator.dataplane.node_agent import data_plane, run
+from replicator.dataplane.node_agent.host import Host
+from replicator.dataplane.node_agent.kube_proxy import KubeProxy
+from replicator.dataplane.node_agent.metrics import NodeMetrics
 from testbed.kube.build import selected_version
 from testbed.kube.control_plane import ControlPlane
 from testbed.kube.processes import Program

@@ -12,14 +12,14 @@ from types import SimpleNamespace
 import pytest
 
 from clusters.runtime.clock import SystemClock
-from replicator.node_agent.closer import Closer
-from replicator.node_agent.host import Host
-from replicator.node_agent.metrics import NodeMetrics
-from replicator.node_agent.orders import Document, Order, Target, decode, encode
-from replicator.node_agent.refusals import Refused
-from replicator.node_agent.report import count_open
-from replicator.probing.dialer import dial_tcp
-from replicator.probing.result import Result
+from replicator.dataplane.node_agent.closer import Closer
+from replicator.dataplane.node_agent.host import Host
+from replicator.dataplane.node_agent.metrics import NodeMetrics
+from replicator.dataplane.node_agent.orders import Document, Order, Target, decode, encode
+from replicator.dataplane.node_agent.refusals import Refused
+from replicator.dataplane.node_agent.report import count_open
+from replicator.failover.probing.dialer import dial_tcp
+from replicator.failover.probing.result import Result
 from testbed.lone_node import BACKEND_PORT, IPV4, IPV6, PORT, LoneNode, missing
 from testbed.waiting import eventually
 from tests.e2e.node_connections import is_reset, synced, works

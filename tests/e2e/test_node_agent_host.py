@@ -11,11 +11,11 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from replicator.node_agent import flows as flows_module
-from replicator.node_agent import host as host_module
-from replicator.node_agent.host import Host, HostError
-from replicator.node_agent.kube_proxy import KubeProxy
-from replicator.node_agent.liveness import Liveness
+from replicator.dataplane.node_agent import flows as flows_module
+from replicator.dataplane.node_agent import host as host_module
+from replicator.dataplane.node_agent.host import Host, HostError
+from replicator.dataplane.node_agent.kube_proxy import KubeProxy
+from replicator.dataplane.node_agent.liveness import Liveness
 from testbed.lone_node import (
     BACKEND_PORT,
     IPV4,
@@ -460,8 +460,8 @@ async def test_check_names_the_oldest_kernel_if_it_refuses_the_rules(covered, mo
 
 CHECK = """
 import asyncio, aiohttp
-from replicator.node_agent.host import Host, HostError
-from replicator.node_agent.kube_proxy import KubeProxy
+from replicator.dataplane.node_agent.host import Host, HostError
+from replicator.dataplane.node_agent.kube_proxy import KubeProxy
 async def main():
     async with aiohttp.ClientSession() as http:
         try:

@@ -12,8 +12,8 @@ from itertools import count
 import aiohttp
 import pytest
 
-from replicator.node_agent import orders
-from replicator.node_agent.kube_proxy import METRICS_URL, KubeProxy, _gauge
+from replicator.dataplane.node_agent import orders
+from replicator.dataplane.node_agent.kube_proxy import METRICS_URL, KubeProxy, _gauge
 from testbed.kube.control_plane import ControlPlane
 from testbed.lone_node import BACKEND_PORT, IPV4, PORT, LoneNode, missing
 from testbed.nodes.programs import kubernetes

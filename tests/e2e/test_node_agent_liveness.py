@@ -8,12 +8,12 @@ from random import Random
 
 import pytest
 
-from replicator.node_agent import netlink, tap
-from replicator.node_agent.flows import UNTRACKED
-from replicator.node_agent.host import Host, HostError
-from replicator.node_agent.liveness import Liveness
-from replicator.probing.dialer import dial_tcp
-from replicator.probing.result import Result
+from replicator.dataplane.node_agent import netlink, tap
+from replicator.dataplane.node_agent.flows import UNTRACKED
+from replicator.dataplane.node_agent.host import Host, HostError
+from replicator.dataplane.node_agent.liveness import Liveness
+from replicator.failover.probing.dialer import dial_tcp
+from replicator.failover.probing.result import Result
 from testbed.distant_node import DistantNode
 from testbed.lone_node import IPV4, IPV6, PORT, missing
 
@@ -195,7 +195,7 @@ async def test_a_deaf_server_that_sends_new_data_is_silent_once_it_stalls(start)
 
 
 async def test_a_backend_with_fresh_data_is_sent_nothing(start, monkeypatch):
-    monkeypatch.setattr("replicator.node_agent.liveness._WATCH_SECONDS", 1)
+    monkeypatch.setattr("replicator.dataplane.node_agent.liveness._WATCH_SECONDS", 1)
     net, host = start()
     sent, streams = count_own_packets(net), [Stream(*net.connect_all([9000])[0])]
     assert (await while_sending(streams, by_port(host)), sent()) == ({9000: ANSWERS}, 0)

@@ -10,9 +10,9 @@ from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.kubernetes.objects import KubernetesSettings
 from clusters.runtime.clock import SystemClock
 from clusters.settings import ExportMode, NamespaceFilter
-from replicator.connections.nodes import EXCLUDED, NodeAgents
+from replicator.dataplane.connections.nodes import EXCLUDED, NodeAgents
 from testbed.kube.control_plane import ControlPlane
-from tests.replicator.connections.placement_cases import CASES, NODES, node
+from tests.replicator.dataplane.connections.placement_cases import CASES, NODES, node
 
 from .chart import CHART, EXAMPLE, objects, only, render, run
 

@@ -15,8 +15,8 @@ from dataclasses import replace
 import pytest
 from aiohttp import web
 
-from replicator.connections import survey
-from replicator.connections.nodes import NodeAgents
+from replicator.dataplane.connections import survey
+from replicator.dataplane.connections.nodes import NodeAgents
 from testbed.lone_node import Namespace, kube_proxy_chain, missing
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.waiting import eventually

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from clusters.runtime.clock import SystemClock
+from replicator.gossip.origins.decisions import Subject
 from replicator.lab.harness.processes import AGENT, Churn, World
 from replicator.lab.harness.relay import REGIONS, one_way_ms
-from replicator.origins.decisions import Subject
 from tests.e2e.status_page import IN_CHROMIUM
 from tests.support.browser import browsing
 from tests.support.decisions import decision, shown

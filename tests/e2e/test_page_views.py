@@ -5,9 +5,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from replicator.api.address import TcpAddress
+from replicator.address import TcpAddress
 from replicator.errors import CheckFailedError
-from replicator.origins.decisions import Subject
+from replicator.gossip.origins.decisions import Subject
 from tests.e2e.fake_shop import Shop, page_of
 from tests.e2e.status_page import (
     IN_CHROMIUM,

@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-from replicator.console.policy_check import _PATHS
-from replicator.diagnosis.policies import cilium
-from replicator.diagnosis.policies.check import check
+from replicator.cli.console.policy_check import _PATHS
+from replicator.reports.diagnosis.policies import cilium
+from replicator.reports.diagnosis.policies.check import check
 from testbed.kube import tools
 from testbed.kube.control_plane import ControlPlane
 from testbed.lone_node import Namespace

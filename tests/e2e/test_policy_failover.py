@@ -12,7 +12,7 @@ from contextlib import AsyncExitStack, suppress
 
 import pytest
 
-from replicator.console import cluster_access
+from replicator.cli.console import cluster_access
 from testbed.agent_programs import agent_of, change_config, init
 from testbed.kube import tools
 from testbed.kube.api import Api

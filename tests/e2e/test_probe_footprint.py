@@ -13,9 +13,9 @@ import pytest
 
 from clusters.model import Endpoint, Port
 from clusters.runtime.clock import SystemClock
-from replicator.probing.dialer import dial_tcp
-from replicator.probing.prober import Prober, Scope
-from replicator.probing.result import Result
+from replicator.failover.probing.dialer import dial_tcp
+from replicator.failover.probing.prober import Prober, Scope
+from replicator.failover.probing.result import Result
 from testbed import logging_servers
 from testbed.lone_node import BACKEND_PORT, IPV4, IPV6, NODE_PORT, LoneNode, missing
 from testbed.tunnel import Tunnel

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import yaml
 
-from replicator.api.address import parse_address
-from replicator.api.client import AgentClient
+from replicator.address import parse_address
+from replicator.reports.api.client import AgentClient
 from testbed.agent_programs import Agents
 from testbed.agents import EXPECT_SECONDS
 from testbed.objects import SLICES, endpoint

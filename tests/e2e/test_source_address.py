@@ -21,7 +21,7 @@ IPV6_ROUTE = "ip -6 route add default via fe80::1 dev eth0"
 IPV6 = f"ip address add fd10:1::2/64 dev eth0 nodad; {IPV6_ROUTE}"
 NO_IPV6 = "echo 1 > /proc/sys/net/ipv6/conf/all/disable_ipv6"
 ASK = """
-from replicator.agent.surroundings import PRODUCTION
+from replicator.daemon.surroundings import PRODUCTION
 print(PRODUCTION.can_send("10.2.0.1"), PRODUCTION.can_send("fd10:2::1"))
 """
 

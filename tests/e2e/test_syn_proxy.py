@@ -8,9 +8,9 @@ import pytest
 
 from clusters.model import Endpoint, Port
 from clusters.runtime.clock import SystemClock
-from replicator.probing.dialer import dial_tcp, thorough
-from replicator.probing.prober import Prober, Scope
-from replicator.probing.result import Result
+from replicator.failover.probing.dialer import dial_tcp, thorough
+from replicator.failover.probing.prober import Prober, Scope
+from replicator.failover.probing.result import Result
 from testbed.lone_node import BACKEND_PORT, IPV4, IPV6, LoneNode, missing
 from tests.support.probing import CART, FakeProbeTargets
 

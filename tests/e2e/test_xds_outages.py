@@ -11,7 +11,7 @@ import pytest
 import yaml
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
-from replicator.api.eds import EDS
+from replicator.dataplane.eds import EDS
 from testbed.ads import AdsClient
 from testbed.agent_programs import ROOT
 from testbed.envoy import envoy as install_envoy

@@ -17,7 +17,7 @@ broke. The requests are API queries, discovery polls and xDS subscriptions.
 from dataclasses import replace
 from random import Random
 
-from replicator.api.queries import QUERIES
+from replicator.reports.api.queries import QUERIES
 from testbed.world.edits import EDITS
 from testbed.world.schedule import CLUSTERS, CROWD, Step
 

@@ -4,10 +4,10 @@ from random import Random
 
 import pytest
 
-from replicator.agent.views import traces
-from replicator.agent.views.service_facts import FactReader
-from replicator.diagnosis import cluster_causes
-from replicator.diagnosis.attribution import Suspect
+from replicator.reports.diagnosis import cluster_causes
+from replicator.reports.diagnosis.attribution import Suspect
+from replicator.reports.views import traces
+from replicator.reports.views.service_facts import FactReader
 from testbed.world.schedule import CLUSTERS, Schedule, Step
 from tests.explorer.single_faults import FAULTS, draw, play
 from tests.support.slow_cases import slow_after_first

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from replicator.api.queries import Queries
+from replicator.reports.api.queries import Queries
 from testbed.world.actions import Actions
 from testbed.world.schedule import CLUSTERS, CROWD, Schedule, Step
 from tests.explorer.oracle.outages import BOUNDS

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from replicator.controllers.single_writers import SingleWriters
-from replicator.probing import reachability
-from replicator.routing.model import DataPath
+from replicator.failover.controllers.single_writers import SingleWriters
+from replicator.failover.probing import reachability
+from replicator.failover.routing.model import DataPath
 from testbed.world.schedule import Schedule
 from tests.explorer.generator import STYLES, draw, has_writers, is_small, style_of
 from tests.explorer.installations import LARGE, is_uneven

@@ -21,15 +21,15 @@ from crdt import DecodeError, Head, LWWElementSet
 from crdt.entries import ADD
 from replicator.agent.standby_probes import messages as standby_messages
 from replicator.config import parse_config
+from replicator.dataplane.node_agent import orders as order_format
 from replicator.errors import ProtocolError, ReplicatorError
-from replicator.node_agent import orders as order_format
-from replicator.origins.decisions import decision_of
-from replicator.origins.elements import may_be_visible
-from replicator.origins.schema import check_entry
-from replicator.protocol import messages as m
-from replicator.protocol.codec import decode, decode_head, encode, encode_head
-from replicator.protocol.signatures import TrustStore, der, key_id_of
-from replicator.transport.certificate_authority import create_ca
+from replicator.gossip.origins.decisions import decision_of
+from replicator.gossip.origins.elements import may_be_visible
+from replicator.gossip.origins.schema import check_entry
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import decode, decode_head, encode, encode_head
+from replicator.gossip.protocol.signatures import TrustStore, der, key_id_of
+from replicator.gossip.transport.certificate_authority import create_ca
 
 _NOW = 1_797_500_000_000_000_000
 _ROOT = create_ca("prod", datetime.fromtimestamp(_NOW // 10**9, UTC)).certificate

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from replicator.transport.certificate_authority import (
+from replicator.gossip.transport.certificate_authority import (
     CLUSTER_DAYS,
     issue,
     load_authority,

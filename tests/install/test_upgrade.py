@@ -5,8 +5,8 @@ from base64 import b64decode
 
 import pytest
 
-from replicator.connections.dispatcher import TIMERS_KEY
-from replicator.node_agent import orders
+from replicator.dataplane.connections.dispatcher import TIMERS_KEY
+from replicator.dataplane.node_agent import orders
 from testbed.install import node_agents, outages, workload
 from testbed.install.clusters import NAMESPACE, READY, RECOVERY, Cluster, in_parallel
 from testbed.install.stock import servers

@@ -4,7 +4,11 @@ import re
 import shlex
 from contextlib import asynccontextmanager
 
-from replicator.transport.certificate_authority import issue_operator, save_authority, save_pair
+from replicator.gossip.transport.certificate_authority import (
+    issue_operator,
+    save_authority,
+    save_pair,
+)
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.object_store import clone
 from tests.integration.clustersets import cart_in_mesa

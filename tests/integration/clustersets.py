@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from structlog.testing import capture_logs
 
-from replicator.transport.certificate_authority import issue_operator, save_pair
+from replicator.gossip.transport.certificate_authority import issue_operator, save_pair
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.api_server_harness import ApiServerHarness
 

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from replicator.agent.views import drains as drain_views
-from replicator.transport.certificate_authority import issue_operator, save_pair
+from replicator.gossip.transport.certificate_authority import issue_operator, save_pair
+from replicator.reports.views import drains as drain_views
 from testbed.virtual.agent_harness import manifest
 from testbed.virtual.modelled_clusters import GLOBAL
 from tests.replicator.cli.command import run

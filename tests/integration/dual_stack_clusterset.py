@@ -5,8 +5,8 @@ from functools import wraps
 
 from structlog.testing import capture_logs
 
-from replicator.origins.decisions import Subject
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
+from replicator.gossip.origins.decisions import Subject
 from testbed.virtual.object_store import clone
 from testbed.world.cluster import PROXIED_NAMES, cluster_of
 from testbed.world.clusterset import Clusterset

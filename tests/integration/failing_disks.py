@@ -2,8 +2,8 @@
 
 import asyncio
 
-from replicator.api.views import Selection
 from replicator.errors import JournalError
+from replicator.reports.api.views import Selection
 
 PAIR = ("iad", "sin")
 

@@ -11,11 +11,11 @@ from clusters.base import ClusterHealth, ResourceHealth
 from clusters.kubernetes.api_errors import silent
 from clusters.kubernetes.objects import ENDPOINT_SLICES
 from replicator.errors import JournalError
-from replicator.origins.elements import kind_of
-from replicator.origins.schema import EXPORT
-from replicator.probing.prober import Scope
-from replicator.probing.reachability import Result
-from replicator.transport.certificate_authority import create_ca, issue, save_pair
+from replicator.failover.probing.prober import Scope
+from replicator.failover.probing.reachability import Result
+from replicator.gossip.origins.elements import kind_of
+from replicator.gossip.origins.schema import EXPORT
+from replicator.gossip.transport.certificate_authority import create_ca, issue, save_pair
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.probe_dialer import ProbeDialer
 

@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 from cryptography import x509
 
-from replicator.transport.certificate_authority import (
+from replicator.gossip.transport.certificate_authority import (
     create_ca,
     issue_operator,
     load_authority,

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from replicator.origins.decisions import DECISION_LIMIT, Decision, Subject, last_epoch
+from replicator.gossip.origins.decisions import DECISION_LIMIT, Decision, Subject, last_epoch
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.advised_clusterset import (
     BALANCED,

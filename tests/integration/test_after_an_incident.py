@@ -13,8 +13,8 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
-from replicator.agent.views import past_routes, service_states
-from replicator.api.queries import QUERIES
+from replicator.reports.api.queries import QUERIES
+from replicator.reports.views import past_routes, service_states
 from replicator.units import moment
 from testbed.virtual.api_server_harness import ApiServerHarness
 from testbed.virtual.modelled_clusters import GLOBAL

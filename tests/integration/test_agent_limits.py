@@ -2,10 +2,10 @@
 
 import pytest
 
-from replicator.agent.build import Parts
-from replicator.api.views import Selection
-from replicator.transport.base import PeerRefusedError
-from replicator.transport.overload.load import FULL_QUEUES
+from replicator.daemon.build import Parts
+from replicator.gossip.transport.base import PeerRefusedError
+from replicator.gossip.transport.overload.load import FULL_QUEUES
+from replicator.reports.api.views import Selection
 from testbed.virtual.agent_harness import CLUSTERS, AgentHarness
 
 

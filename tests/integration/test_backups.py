@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from replicator.agent.views.probed_ports import doubts_of
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
+from replicator.reports.views.probed_ports import doubts_of
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
 from tests.support.clustersets import command, declare_admin_port, on_clusters, states

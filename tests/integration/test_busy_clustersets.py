@@ -3,7 +3,7 @@
 import pytest
 
 from clusters.model import ServiceKey
-from replicator.diagnosis.findings import assess
+from replicator.reports.diagnosis.findings import assess
 from testbed.virtual.object_store import clone
 from testbed.world.clusterset import HOME, Layout, play
 from tests.support.clustersets import on_clusters

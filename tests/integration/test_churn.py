@@ -10,9 +10,9 @@ from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.model import ServiceKey
 from clusters.reading import catalog, objects
 from replicator.agent.import_pipeline import ImportPipeline
-from replicator.agent.views.drains import WhatIf
-from replicator.controllers.node_index import NodeIndex
-from replicator.controllers.service_planner import ServicePlanner
+from replicator.failover.controllers.node_index import NodeIndex
+from replicator.failover.controllers.service_planner import ServicePlanner
+from replicator.reports.views.drains import WhatIf
 from testbed.virtual.object_store import clone, key_of
 from testbed.world.schedule import CLUSTERS, Schedule
 from tests.clusters.makers import HTTP, endpoints_of, entry, object_of, slice_of
@@ -31,15 +31,15 @@ KINDS = {
     "mistaken": {"replicator.dev/globl": "true"},
 }
 LIMITS = {
-    "replicator.api.event_buffer._MAX_BYTES": 0,
-    "replicator.controllers.notices.lost_annotations.REMEMBER_HOURS": 2 / 3600,
-    "replicator.controllers.notices.lost_annotations._EXPIRY_INTERVAL_SECONDS": 1,
-    "replicator.controllers.plan_writer._FAILED_SECONDS": 2,
-    "replicator.controllers.plan_writer._REVERT_WINDOW_SECONDS": 2,
-    "replicator.probing.reader.FLAP_SECONDS": 2,
-    "replicator.probing.reader.MOST_ZONES": 4,
-    "replicator.replication.sending._CACHED_CHUNKS": 1,
-    "replicator.routing.history.MOST_DELETED": 4,
+    "replicator.agent.event_buffer._MAX_BYTES": 0,
+    "replicator.failover.controllers.notices.lost_annotations.REMEMBER_HOURS": 2 / 3600,
+    "replicator.failover.controllers.notices.lost_annotations._EXPIRY_INTERVAL_SECONDS": 1,
+    "replicator.failover.controllers.plan_writer._FAILED_SECONDS": 2,
+    "replicator.failover.controllers.plan_writer._REVERT_WINDOW_SECONDS": 2,
+    "replicator.failover.probing.reader.FLAP_SECONDS": 2,
+    "replicator.failover.probing.reader.MOST_ZONES": 4,
+    "replicator.gossip.replication.sending._CACHED_CHUNKS": 1,
+    "replicator.failover.routing.history.MOST_DELETED": 4,
 }
 """Some history is kept on purpose. Two rounds reach these limits, so no container is exempt."""
 

@@ -9,7 +9,7 @@ import yaml
 from structlog.testing import capture_logs
 
 from replicator.errors import InputError
-from replicator.transport.certificate_authority import create_ca, issue_operator, save_pair
+from replicator.gossip.transport.certificate_authority import create_ca, issue_operator, save_pair
 from testbed.virtual.agent_harness import CLUSTERS, manifest
 from tests.replicator.cli.command import run
 

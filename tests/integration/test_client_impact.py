@@ -7,10 +7,10 @@ from pathlib import Path
 import yaml
 
 from clusters.model import Remark, ServiceKey
-from replicator.diagnosis.findings import assess, notices_of
-from replicator.origins.decisions import DRAIN
-from replicator.probing.reachability import Result
-from replicator.routing.model import Output, Reason, RouteOutcome, Summary
+from replicator.failover.probing.reachability import Result
+from replicator.failover.routing.model import Output, Reason, RouteOutcome, Summary
+from replicator.gossip.origins.decisions import DRAIN
+from replicator.reports.diagnosis.findings import assess, notices_of
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults
 from tests.integration.agent_pair import CART, run_cli, two_clusters

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from replicator.origins.decisions import Decision, Subject
-from replicator.protocol.signatures import CertificateSigner, der
-from replicator.transport.certificate_authority import issue_operator
+from replicator.gossip.origins.decisions import Decision, Subject
+from replicator.gossip.protocol.signatures import CertificateSigner, der
+from replicator.gossip.transport.certificate_authority import issue_operator
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 

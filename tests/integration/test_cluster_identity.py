@@ -8,7 +8,7 @@ from uuid import NAMESPACE_DNS, uuid5
 import pytest
 
 from clusters.errors import ClusterError
-from replicator.agent.surroundings import Surroundings
+from replicator.daemon.surroundings import Surroundings
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.memory_config_map import MemoryConfigMap

@@ -3,8 +3,8 @@
 import pytest
 
 from replicator.cli import drain_connections
-from replicator.connections.census import NoCensus
-from replicator.node_agent.data_plane import BYPASS
+from replicator.dataplane.connections.census import NoCensus
+from replicator.dataplane.node_agent.data_plane import BYPASS
 from tests.integration.drain_fixtures import NO_DELAY, NODE, Census, cli  # noqa: F401 - a fixture
 
 CLOSING = "drain", "fjord", "--wait", "--close-connections-after=0s"
@@ -39,7 +39,9 @@ async def test_a_drain_without_node_agents_says_that_open_connections_stay(run, 
 
 async def test_explain_and_doctor_say_that_open_connections_stay_in_kubernetes(run, monkeypatch):
     monkeypatch.setattr("replicator.cli.explain._has_kubernetes", lambda _: True)
-    monkeypatch.setattr("replicator.diagnosis.findings.has_source_directory", lambda _: False)
+    monkeypatch.setattr(
+        "replicator.reports.diagnosis.findings.has_source_directory", lambda _: False
+    )
     assert "open ones stay" not in (await run("doctor")).out
     await run("drain", "fjord", "--wait")
     for words in (("explain", "shop/cart"), ("doctor",)):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from replicator.agent.views import traces
+from replicator.reports.views import traces
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import cart_in_mesa
 

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 import pytest
 import yaml
 
-from replicator.agent.surroundings import Surroundings
-from replicator.probing.result import Result
+from replicator.daemon.surroundings import Surroundings
+from replicator.failover.probing.result import Result
 from testbed.virtual.agent_harness import AgentHarness, manifest
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from replicator.api.address import parse_address
-from replicator.api.client import AgentClient
-from replicator.api.queries import QUERIES
+from replicator.address import parse_address
+from replicator.reports.api.client import AgentClient
+from replicator.reports.api.queries import QUERIES
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import cart_in_mesa

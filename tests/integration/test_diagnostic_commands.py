@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import yaml
 
-from replicator.diagnosis.findings import assess
 from replicator.errors import InputError, RefusedError
+from replicator.reports.diagnosis.findings import assess
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.agent_pair import run_cli

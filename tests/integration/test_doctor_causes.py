@@ -6,7 +6,7 @@ from random import Random
 import orjson
 import pytest
 
-from replicator.transport.certificate_authority import issue
+from replicator.gossip.transport.certificate_authority import issue
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.directory_clusters import NODES
 from testbed.virtual.tls_agent_harness import TlsAgentHarness

@@ -2,7 +2,7 @@
 
 import pytest
 
-from replicator.replication import topology
+from replicator.gossip.replication import topology
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import healthy_clusterset

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import (

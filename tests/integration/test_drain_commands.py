@@ -6,10 +6,10 @@ import pytest
 
 from clusters.errors import WriteError
 from clusters.model import ServiceKey
-from replicator.agent.views import drains as drain_views
 from replicator.cli import impact
 from replicator.errors import UnreachableError
-from replicator.routing.model import Output
+from replicator.failover.routing.model import Output
+from replicator.reports.views import drains as drain_views
 from tests.integration import drain_fixtures
 
 cli = drain_fixtures.cli

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from replicator.api.address import TcpAddress
+from replicator.address import TcpAddress
 from replicator.cli.init import lay_out
 from testbed.kube.ports import free_ports
 from testbed.virtual.agent_harness import manifest

@@ -8,8 +8,8 @@ from structlog.testing import capture_logs
 
 from clusters.model import ServiceKey
 from clusters.names import derived_name
-from replicator.protocol.signatures import CertificateSigner, der
-from replicator.transport.certificate_authority import issue_operator
+from replicator.gossip.protocol.signatures import CertificateSigner, der
+from replicator.gossip.transport.certificate_authority import issue_operator
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.advised_clusterset import advice, routes

@@ -8,11 +8,11 @@ import aiohttp
 import pytest
 
 from clusters.model import ServiceKey
-from replicator.agent.surroundings import Surroundings
+from replicator.cli.console.output import Format
 from replicator.cli.explain_probe import check_probes, show_probes
-from replicator.console.output import Format
+from replicator.daemon.surroundings import Surroundings
 from replicator.errors import CheckFailedError
-from replicator.probing.prober import Scope
+from replicator.failover.probing.prober import Scope
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.agent_pair import run_cli, two_clusters
@@ -36,7 +36,7 @@ def surroundings(dialed, monkeypatch):
         return probe.address != "10.40.1.1"
 
     # Virtual time stands still while the CLI runs in its thread.
-    monkeypatch.setattr("replicator.api.probe_limiter.PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr("replicator.reports.api.probe_limiter.PAUSE_SECONDS", 0.0)
     return Surroundings(dial=ProbeDialer(0.012, waits=False).fail(is_lost))
 
 
@@ -48,7 +48,7 @@ def allow_probes(agents):
 @in_virtual_time
 async def test_explain_probe_follows_the_handshake_setting(tmp_path, capsys, monkeypatch, full):
     connect = AsyncMock(side_effect=TimeoutError)
-    monkeypatch.setattr("replicator.probing.dialer.connect", connect)
+    monkeypatch.setattr("replicator.failover.probing.dialer.connect", connect)
     async with two_clusters(tmp_path) as agents:
         agents["fjord-a"].failover.settings.scope = lambda: Scope(full_handshake=full)
         await run_cli(agents, capsys, *PROBE)

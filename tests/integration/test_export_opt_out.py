@@ -3,7 +3,7 @@
 import pytest
 import yaml
 
-from replicator.transport.certificate_authority import issue_operator, save_pair
+from replicator.gossip.transport.certificate_authority import issue_operator, save_pair
 from testbed.virtual.agent_harness import AgentHarness, manifest
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import clusters_in_use, follow, on_api_servers

@@ -9,11 +9,11 @@ import pytest
 import yaml
 
 from clusters.errors import ClusterError
-from replicator.agent.surroundings import Surroundings
-from replicator.checkpoint.document import KEY, Checkpoint, decode, encode
-from replicator.origins.decisions import Decision, Subject
-from replicator.protocol.signatures import CertificateSigner, der
-from replicator.transport.certificate_authority import issue_operator
+from replicator.daemon.surroundings import Surroundings
+from replicator.failover.checkpoint.document import KEY, Checkpoint, decode, encode
+from replicator.gossip.origins.decisions import Decision, Subject
+from replicator.gossip.protocol.signatures import CertificateSigner, der
+from replicator.gossip.transport.certificate_authority import issue_operator
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
@@ -186,7 +186,7 @@ async def test_a_stale_cluster_stays_not_ready_after_the_loss_of_all_agents(harn
 
 @in_virtual_time
 async def test_link_latency_bands_survive_the_loss_of_all_agents(harness, tmp_path, monkeypatch):
-    monkeypatch.setattr("replicator.replication.session.Session.rtt_ns", 60_000_000)
+    monkeypatch.setattr("replicator.gossip.replication.session.Session.rtt_ns", 60_000_000)
     async with harness.running(tmp_path, probes={"enabled": False}) as agents:
         await asyncio.sleep(5)
         await harness.replace_agents()

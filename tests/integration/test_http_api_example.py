@@ -5,8 +5,8 @@ import contextlib
 import re
 from pathlib import Path
 
-from replicator.api.address import TcpAddress
-from replicator.api.server import OperatorServer
+from replicator.address import TcpAddress
+from replicator.reports.api.server import OperatorServer
 
 PAGE = Path(__file__).parents[2] / "docs/reference/http-api.md"
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 
-from replicator.diagnosis.findings import assess
+from replicator.reports.diagnosis.findings import assess
 from tests.support.clustersets import firing, on_clusters
 
 ROOT = Path(__file__).parents[2]

@@ -7,8 +7,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from clusters.model import ServiceKey
-from replicator.diagnosis.findings import assess, exit_status
-from replicator.protocol.revocation import fingerprint
+from replicator.gossip.protocol.revocation import fingerprint
+from replicator.reports.diagnosis.findings import assess, exit_status
 from testbed.virtual.agent_harness import manifest
 
 PODS = ["100.64.3.1", "198.19.3.1", "240.10.3.1"]

@@ -3,8 +3,8 @@
 import pytest
 from structlog.testing import capture_logs
 
-from replicator.protocol.signatures import CertificateSigner, der
-from replicator.transport.certificate_authority import issue_operator
+from replicator.gossip.protocol.signatures import CertificateSigner, der
+from replicator.gossip.transport.certificate_authority import issue_operator
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.replicator.cli.command import run

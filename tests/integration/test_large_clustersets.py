@@ -2,8 +2,8 @@
 
 import pytest
 
-from replicator.diagnosis.findings import assess
-from replicator.replication import topology
+from replicator.gossip.replication import topology
+from replicator.reports.diagnosis.findings import assess
 from testbed.virtual.memory_transport import MemoryLink
 from tests.support.clustersets import command, firing, on_clusters
 

@@ -13,8 +13,8 @@ from hypothesis.errors import Unsatisfiable
 from schemathesis import GenerationMode
 from schemathesis.checks import not_a_server_error, positive_data_acceptance
 
-from replicator.api.address import TcpAddress
-from replicator.api.server import OperatorServer
+from replicator.address import TcpAddress
+from replicator.reports.api.server import OperatorServer
 from testbed.virtual.agent_harness import AgentHarness
 
 pytestmark = pytest.mark.slow

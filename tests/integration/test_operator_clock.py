@@ -6,7 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from replicator.cli import signing
-from replicator.transport.certificate_authority import issue_operator, save_pair
+from replicator.gossip.transport.certificate_authority import issue_operator, save_pair
 from tests.replicator.cli.command import run
 
 HOUR = 3600

@@ -5,8 +5,8 @@ import yaml
 
 from clusters.model import Endpoint, Endpoints
 from clusters.policy import GLOBAL_DEFAULT
-from replicator.routing.decide import route
-from replicator.routing.model import Inputs
+from replicator.failover.routing.decide import route
+from replicator.failover.routing.model import Inputs
 from testbed.virtual.agent_harness import manifest
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults

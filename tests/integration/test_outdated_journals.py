@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from clusters.kubernetes.cluster import KubernetesCluster
-from replicator.origins.elements import place_of
+from replicator.gossip.origins.elements import place_of
 from testbed.virtual.api_server_harness import ApiServerHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 

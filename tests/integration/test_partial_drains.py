@@ -17,7 +17,7 @@ DRAIN = "drain", "fjord", "--wait", "--service=shop/cart"
 
 @pytest.fixture
 def run(cli, monkeypatch):  # noqa: F811
-    monkeypatch.setattr("replicator.agent.views.decisions._CONFIRM_SECONDS", 0.2)
+    monkeypatch.setattr("replicator.reports.views.decisions._CONFIRM_SECONDS", 0.2)
     with capture_logs():  # The agents would log to the command's standard output.
         yield cli
 

@@ -6,11 +6,11 @@ from functools import partial
 
 import pytest
 
-from replicator.checkpoint import keeper
-from replicator.checkpoint.document import Checkpoint, decode
-from replicator.diagnosis.entries import entries_of
-from replicator.diagnosis.findings import with_findings
-from replicator.diagnosis.reports import diagnosis_of, examine
+from replicator.failover.checkpoint import keeper
+from replicator.failover.checkpoint.document import Checkpoint, decode
+from replicator.reports.diagnosis.entries import entries_of
+from replicator.reports.diagnosis.findings import with_findings
+from replicator.reports.diagnosis.reports import diagnosis_of, examine
 from testbed.virtual.object_store import clone
 from testbed.world.clusterset import HOME
 from tests.support.clustersets import on_clusters

@@ -7,10 +7,10 @@ from datetime import timedelta
 import pytest
 import yaml
 
-from replicator.protocol.revocation import fingerprint
-from replicator.protocol.signatures import CertificateSigner, der
-from replicator.transport.certificate_authority import issue, issue_operator
-from replicator.transport.pem import load_certificates
+from replicator.gossip.protocol.revocation import fingerprint
+from replicator.gossip.protocol.signatures import CertificateSigner, der
+from replicator.gossip.transport.certificate_authority import issue, issue_operator
+from replicator.gossip.transport.pem import load_certificates
 from testbed.virtual.agent_harness import AgentHarness, manifest
 from testbed.virtual.virtual_loop import in_virtual_time
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from replicator.transport.pem import certificates_pem
+from replicator.gossip.transport.pem import certificates_pem
 from testbed.virtual.tls_agent_harness import TlsAgentHarness
 from tests.replicator.cli.command import run
 from tests.support import certificates

@@ -6,9 +6,16 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from clusters.model import ServiceKey
+from replicator.failover.routing.model import Output
 from replicator.formats.traces import MAX_TRACED
-from replicator.origins.decisions import DRAIN, DRAINED, DRAINED_LAST, WEIGHT, Decision, Subject
-from replicator.routing.model import Output
+from replicator.gossip.origins.decisions import (
+    DRAIN,
+    DRAINED,
+    DRAINED_LAST,
+    WEIGHT,
+    Decision,
+    Subject,
+)
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
 from tests.support.clustersets import declare_admin_port, on_clusters, states

@@ -6,8 +6,8 @@ from random import Random
 import yaml
 
 from clusters.model import ServiceKey
-from replicator.probing.prober import Scope
-from replicator.routing.model import Output
+from replicator.failover.probing.prober import Scope
+from replicator.failover.routing.model import Output
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.agent_pair import run_cli, two_clusters

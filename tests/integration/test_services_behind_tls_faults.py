@@ -4,9 +4,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from replicator.diagnosis.findings import with_findings
-from replicator.replication.session import LAGGING_RELAYED_SECONDS
-from replicator.routing.model import DataPath
+from replicator.failover.routing.model import DataPath
+from replicator.gossip.replication.session import LAGGING_RELAYED_SECONDS
+from replicator.reports.diagnosis.findings import with_findings
 from testbed.virtual.modelled_clusters import LISTENING
 from testbed.virtual.tls_agent_harness import TlsAgentHarness
 from testbed.world.kubernetes import KubeProxy

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from replicator.origins.elements import place_of
+from replicator.gossip.origins.elements import place_of
 from testbed.virtual.agent_harness import AgentHarness, manifest
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.source_accidents import dangle

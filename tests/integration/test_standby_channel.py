@@ -5,8 +5,8 @@ from contextlib import asynccontextmanager
 import pytest
 from structlog.testing import capture_logs
 
-from replicator.probing.result import Result
-from replicator.routing.model import Reachability
+from replicator.failover.probing.result import Result
+from replicator.failover.routing.model import Reachability
 from testbed.virtual.agent_harness import WITH_STANDBY
 from testbed.virtual.tls_agent_harness import TlsAgentHarness
 from tests.support.certificates import now

@@ -184,7 +184,7 @@ async def test_a_checkpoint_survives_a_shortage_of_descriptors(agents, monkeypat
     await agents.decide("mesa", "weight", "tundra", 50)
     await agents.stop("mesa")
     with monkeypatch.context() as patch:
-        patch.setattr("replicator.checkpoint.file_store.read_bounded", exhausted)
+        patch.setattr("replicator.failover.checkpoint.file_store.read_bounded", exhausted)
         await agents.start("mesa")
         await asyncio.sleep(5)
         [problem] = agents["mesa"].failover.problems()

@@ -7,10 +7,10 @@ import pytest
 import structlog
 
 from clusters.errors import ClusterUnavailableError
-from replicator.agent import leader_takeover as standby
-from replicator.agent.leader_takeover import LeaseLostError
+from replicator.daemon import leader_takeover as standby
+from replicator.daemon.leader_takeover import LeaseLostError
 from replicator.errors import ReplicatorError
-from replicator.origins.decisions import FORGOTTEN, MEMBER, Subject, described
+from replicator.gossip.origins.decisions import FORGOTTEN, MEMBER, Subject, described
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.decisions import decision

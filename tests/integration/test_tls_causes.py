@@ -6,8 +6,8 @@ from datetime import timedelta
 import pytest
 
 from replicator.agent.links import Links
-from replicator.diagnosis.findings import SILENT_SECONDS
-from replicator.transport.certificate_authority import create_ca
+from replicator.gossip.transport.certificate_authority import create_ca
+from replicator.reports.diagnosis.findings import SILENT_SECONDS
 from testbed.virtual.agent_harness import CLUSTERS
 from tests.integration.balancers import (
     add_balancer,
@@ -164,7 +164,7 @@ async def start_with_wrong_clock(mesh, days):
 @pytest.fixture
 def any_dates(monkeypatch):
     """Let agents load certificates that are valid by their clocks, but not by OpenSSL's."""
-    monkeypatch.setattr("replicator.transport.certificate_check.prove", lambda *_: None)
+    monkeypatch.setattr("replicator.gossip.transport.certificate_check.prove", lambda *_: None)
 
 
 @pytest.mark.usefixtures("any_dates")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
 from testbed.virtual.modelled_clusters import GLOBAL, LISTENING
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import clusters_in_use, on_api_servers

@@ -4,10 +4,10 @@ from typing import NamedTuple
 
 import pytest
 
-from replicator.agent.views import traces
 from replicator.cli.explain_probe import check_probes
 from replicator.errors import CheckFailedError
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
+from replicator.reports.views import traces
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.object_store import clone
 from testbed.virtual.virtual_loop import in_virtual_time

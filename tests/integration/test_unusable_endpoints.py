@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from replicator.agent.views.explain_routes import ServiceRoutes
-from replicator.agent.views.routing_report import RoutingReport
-from replicator.diagnosis.findings import assess, exit_status
-from replicator.probing.reachability import Result
+from replicator.failover.probing.reachability import Result
+from replicator.reports.diagnosis.findings import assess, exit_status
+from replicator.reports.views.explain_routes import ServiceRoutes
+from replicator.reports.views.routing_report import RoutingReport
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.clusters.makers import CART
 from tests.integration import faults

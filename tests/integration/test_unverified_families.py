@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from replicator.probing.result import Result
+from replicator.failover.probing.result import Result
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.world.network import Fault
 from tests.integration.clustersets import cart_in_mesa

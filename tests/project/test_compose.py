@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import yaml
 
-from replicator.api.address import TcpAddress
+from replicator.address import TcpAddress
 from replicator.cli.main import main
 from replicator.config import load_config
 

@@ -11,15 +11,15 @@ from tests.support.mutation import ROOT, marked, mutated
 
 SET, OWN, REMOTE, TRANSFER = (
     "crdt/test_origin_set",
-    "replicator/origins/test_own_origin",
-    "replicator/origins/test_remote_origin",
-    "replicator/origins/test_transfer",
+    "replicator/gossip/origins/test_own_origin",
+    "replicator/gossip/origins/test_remote_origin",
+    "replicator/gossip/origins/test_transfer",
 )
 SIGNATURES, START, GUARD, VIEW = (
-    "replicator/protocol/test_signatures",
-    "replicator/replication/test_startup",
-    "replicator/routing/test_withdrawals",
-    "replicator/controllers/test_remote_view",
+    "replicator/gossip/protocol/test_signatures",
+    "replicator/gossip/replication/test_startup",
+    "replicator/failover/routing/test_withdrawals",
+    "replicator/failover/controllers/test_remote_view",
 )
 INVALIDATIONS = (
     "local service/skip",
@@ -55,7 +55,7 @@ MUTANTS = {
     "C2/never": f"{SET}::a_chunk_after_a_gap_is_rejected_and_not_staged",
     "C3/last": f"{OWN}::previous_state_is_served_while_a_signed_batch_awaits_publication",
     "C4/last": f"{OWN}::previous_state_is_served_while_a_signed_batch_awaits_publication",
-    "C4 head/last": "replicator/replication/test_sending"
+    "C4 head/last": "replicator/gossip/replication/test_sending"
     "::bulk_transfer_is_sent_one_bounded_chunk_per_pull",
     "C5 reached/first": f"{SET}::committing_an_incomplete_transfer_raises_gap_error",
     "C5 reached/last": f"{SET}::committing_an_incomplete_transfer_raises_gap_error",
@@ -63,13 +63,13 @@ MUTANTS = {
     "C5 root/last": f"{SET}::a_head_that_does_not_match_the_entries_is_not_committed",
     "forward/never": f"{SET}"
     "::committing_a_head_at_or_before_the_committed_version_raises_stale_error",
-    "C6/last": "replicator/replication/test_resuming"
+    "C6/last": "replicator/gossip/replication/test_resuming"
     "::partial_transfer_of_a_newer_head_is_not_resumed_from_an_older_one",
     "C7/first": f"{SET}::an_empty_replica_cannot_reach_any_head_by_delta",
     "C7/last": f"{SET}::a_delta_may_start_at_the_floor_but_not_below_it",
     "C7 sender/last": f"{TRANSFER}::peer_below_the_floor_gets_a_snapshot",
     "C8/never": f"{SET}::an_old_delta_replayed_after_the_floor_advanced_inserts_nothing",
-    "C9/never": "replicator/replication/test_replica"
+    "C9/never": "replicator/gossip/replication/test_replica"
     "::restarted_agent_does_not_relay_until_its_view_is_current",
     "C10 base/last": f"{SET}::a_base_that_does_not_match_the_replica_requires_a_snapshot",
     "C10 root/always": f"{SET}::a_base_that_does_not_match_the_replica_requires_a_snapshot",
@@ -82,9 +82,9 @@ MUTANTS = {
     "C12/always": f"{START}::agent_without_state_waits_for_every_peer_or_thirty_seconds",
     "C13/never": f"{OWN}::moving_the_floor_publishes_a_new_head_and_drops_tombstones",
     # authorization
-    "owner/never": "replicator/replication/test_malicious_peers"
+    "owner/never": "replicator/gossip/replication/test_malicious_peers"
     "::transfer_with_an_element_of_another_cluster_is_rejected",
-    "operator/skip": "replicator/replication/test_decisions"
+    "operator/skip": "replicator/gossip/replication/test_decisions"
     "::decision_forged_by_a_member_has_no_effect",
     "signed/skip": f"{REMOTE}::a_head_with_any_changed_field_is_not_committed",
     "signature/skip": f"{SIGNATURES}::changing_any_field_of_a_head_fails_verification",
@@ -105,7 +105,7 @@ MUTANTS = {
     "::an_unknown_cluster_counts_as_a_member_until_the_agent_has_caught_up_with_peers",
     "mass/first": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
     "mass/last": f"{GUARD}::withdrawal_is_held_if_total_or_over_half_and_at_least_the_minimum",
-    "targets/skip": "replicator/probing/test_reader"
+    "targets/skip": "replicator/failover/probing/test_reader"
     "::targets_after_many_changes_equal_those_of_a_first_read",
     **dict.fromkeys(
         INVALIDATIONS,

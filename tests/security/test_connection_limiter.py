@@ -13,12 +13,12 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from replicator.api.address import TcpAddress
-from replicator.api.listeners import HealthServer
-from replicator.api.server import OperatorServer
+from replicator.address import TcpAddress
 from replicator.errors import RefusedError, ReplicatorError
-from replicator.transport.base import Link, LinkClosed
-from replicator.transport.dialer import TlsDialer
+from replicator.gossip.transport.base import Link, LinkClosed
+from replicator.gossip.transport.dialer import TlsDialer
+from replicator.reports.api.listeners import HealthServer
+from replicator.reports.api.server import OperatorServer
 from tests.support.certificates import authority, now
 from tests.support.fake_views import FakeViews
 from tests.support.transports import TlsTransport, echo, live_tls, loopback_listener, url_of

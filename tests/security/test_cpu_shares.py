@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 
 from crdt import ZERO, pack
 from replicator.config import Peer
-from replicator.protocol import messages as m
-from replicator.protocol.codec import encode
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import Link, LinkClosed
-from replicator.transport.overload.cpu_shares import AHEAD, LONGEST, SHARE, CpuShares
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import encode
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.base import Link, LinkClosed
+from replicator.gossip.transport.overload.cpu_shares import AHEAD, LONGEST, SHARE, CpuShares
 from testbed.virtual.memory_transport import MemoryNetwork
 from testbed.virtual.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 from tests.support.clock import FakeClock

@@ -7,7 +7,7 @@ from typing import cast
 import pytest
 
 from replicator.config import Peer
-from replicator.protocol.identity import PeerIdentity
+from replicator.gossip.protocol.identity import PeerIdentity
 from testbed.virtual.memory_transport import MemoryNetwork
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 from tests.support.clock import FakeClock

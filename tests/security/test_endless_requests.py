@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from replicator.api.address import TcpAddress
-from replicator.api.listeners import HealthServer
-from replicator.api.server import OperatorServer
+from replicator.address import TcpAddress
 from replicator.config import Peer
-from replicator.protocol import messages as m
-from replicator.protocol.codec import encode
-from replicator.transport.base import SESSION_PATH, SUBPROTOCOL
-from replicator.transport.dialer import TlsDialer
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import encode
+from replicator.gossip.transport.base import SESSION_PATH, SUBPROTOCOL
+from replicator.gossip.transport.dialer import TlsDialer
+from replicator.reports.api.listeners import HealthServer
+from replicator.reports.api.server import OperatorServer
 from testbed.waiting import eventually
 from tests.support.certificates import CLUSTERSET, authority, now
 from tests.support.clock import FakeClock

@@ -2,7 +2,7 @@
 
 import pytest
 
-from replicator.origins.decisions import (
+from replicator.gossip.origins.decisions import (
     ADMITTED,
     FORGOTTEN,
     MEMBER,

@@ -8,16 +8,16 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from crdt import Head, OriginSet, StampClock, Version, pack
-from replicator.origins.intake import STAGED
-from replicator.origins.own_origin import OwnOrigin
-from replicator.origins.quota import Quota
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.protocol import messages as m
-from replicator.protocol.codec import decode, encode
-from replicator.replication.effects import Drop, Effect, Remember, Store
-from replicator.replication.replica import ORIGIN_LIMIT, Replica
-from replicator.replication.session import Self
-from replicator.replication.subscriptions import CLAIMS
+from replicator.gossip.origins.intake import STAGED
+from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.origins.quota import Quota
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import decode, encode
+from replicator.gossip.replication.effects import Drop, Effect, Remember, Store
+from replicator.gossip.replication.replica import ORIGIN_LIMIT, Replica
+from replicator.gossip.replication.session import Self
+from replicator.gossip.replication.subscriptions import CLAIMS
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.support.replica_mesh import ReplicaMesh
 from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer

@@ -16,10 +16,10 @@ from hypothesis import strategies as st
 
 from crdt import Version
 from replicator.errors import ProtocolError
-from replicator.origins.decisions import DRAIN, DRAINED, Subject
-from replicator.protocol import messages as m
-from replicator.protocol.codec import decode, encode
-from replicator.replication.effects import Close
+from replicator.gossip.origins.decisions import DRAIN, DRAINED, Subject
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import decode, encode
+from replicator.gossip.replication.effects import Close
 from tests.support.decisions import decision
 from tests.support.protocol_strategies import messages
 from tests.support.replica_mesh import ReplicaMesh

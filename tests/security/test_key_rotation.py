@@ -15,10 +15,16 @@ from hypothesis import strategies as st
 
 from crdt import Head, Version
 from replicator.errors import ProtocolError, RefusedError
-from replicator.origins.decisions import DRAIN, DRAINED, UNDRAINED, WEIGHT, Subject
-from replicator.protocol import messages as m
-from replicator.protocol.revocation import Refused, fingerprint
-from replicator.protocol.signatures import CertificateSigner, Span, TrustStore, der, key_id_of
+from replicator.gossip.origins.decisions import DRAIN, DRAINED, UNDRAINED, WEIGHT, Subject
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.revocation import Refused, fingerprint
+from replicator.gossip.protocol.signatures import (
+    CertificateSigner,
+    Span,
+    TrustStore,
+    der,
+    key_id_of,
+)
 from testbed.signers import FakeVerifier
 from tests.support.certificates import authority, changed, pair, soon
 from tests.support.decisions import decision, submit_decision

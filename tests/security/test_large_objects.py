@@ -8,9 +8,9 @@ import pytest
 from clusters.model import Endpoint, Endpoints, Port
 from clusters.policy import GLOBAL_DEFAULT, PREFIX, read_policy
 from clusters.reading.opt_in import opt_in_typos
-from replicator.companions.index import ServicePort
-from replicator.companions.planner import with_node_ports
-from replicator.routing.uses import served_uses
+from replicator.dataplane.companions.index import ServicePort
+from replicator.dataplane.companions.planner import with_node_ports
+from replicator.failover.routing.uses import served_uses
 from tests.support.routing_harness import RoutingHarness
 from tests.support.work import own_calls
 

@@ -10,9 +10,9 @@ from structlog.testing import capture_logs
 
 from replicator.config import Peer
 from replicator.errors import JournalError, ProtocolError, ReplicatorError
-from replicator.protocol import messages as m
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import Dialer, Link
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.base import Dialer, Link
 from testbed.virtual.memory_transport import MemoryNetwork
 from tests.support.clock import FakeClock
 from tests.support.linked_replica import LinkedReplica

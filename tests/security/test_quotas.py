@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
 from crdt import OriginSet, StampClock
 from replicator.errors import ProtocolError
-from replicator.origins.elements import elements_of
-from replicator.origins.own_origin import OwnOrigin
-from replicator.origins.quota import Quota
-from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin
-from replicator.origins.service_index import ServiceIndex
-from replicator.protocol import messages as m
-from replicator.replication.effects import Close
+from replicator.gossip.origins.elements import elements_of
+from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.origins.quota import Quota
+from replicator.gossip.origins.remote_origin import ChunkOutcome, RemoteOrigin
+from replicator.gossip.origins.service_index import ServiceIndex
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.replication.effects import Close
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.support.replica_mesh import ReplicaMesh, live
 from tests.support.scripted_peers import ScriptedOrigin, ScriptedPeer

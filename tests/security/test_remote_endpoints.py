@@ -11,9 +11,9 @@ from clusters.slices.plan import full_plan
 from clusters.slices.plan_cache import PlanCache
 from crdt import Change, OriginSet, Version, pack
 from crdt.entries import ADD, REMOVE
-from replicator.origins.elements import export_entry
-from replicator.origins.schema import ENDPOINT, check_entry
-from replicator.origins.service_index import Read, ServiceIndex
+from replicator.gossip.origins.elements import export_entry
+from replicator.gossip.origins.schema import ENDPOINT, check_entry
+from replicator.gossip.origins.service_index import Read, ServiceIndex
 
 CART = ServiceKey("shop", "cart")
 Row = tuple[bytes, bytes | None]

@@ -15,7 +15,7 @@ from clusters.runtime.clock import Clock
 from clusters.runtime.concurrency import Concurrency
 from clusters.runtime.work_queue import WorkQueue
 from clusters.simulated import SimulatedCluster
-from replicator.agent.views.health import readable
+from replicator.reports.views.health import readable
 from testbed.virtual.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 from tests.support.backend_harness import running_backend
 from tests.support.routing import FakeRemoteView, planner_of, writer_of

@@ -7,11 +7,11 @@ import json
 import sys
 from pathlib import Path
 
-from replicator.agent.surroundings import Surroundings
 from replicator.cli.agent import run_agent
+from replicator.daemon.surroundings import Surroundings
+from replicator.failover.probing.result import Result
 from replicator.lab.chaos.pod_network import PodNetwork
 from replicator.lab.chaos.skewed_clock import SetClock
-from replicator.probing.result import Result
 
 SILENT_PODS = "silent.json"
 """The file beside the configuration that lists the addresses which drop all packets."""

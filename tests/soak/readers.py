@@ -14,11 +14,11 @@ from itertools import cycle
 import aiohttp
 import grpc
 
-from replicator.api.eds import EDS
+from replicator.dataplane.eds import EDS
+from replicator.dataplane.xds.resources import CDS
 from replicator.lab.chaos.folders import NAMESPACE
 from replicator.lab.chaos.ledger import SERVICES
 from replicator.lab.harness.child_process import ChildProcess
-from replicator.xds.resources import CDS
 from testbed.ads import AdsClient
 from testbed.agent_programs import COMMAND, ENVIRONMENT
 from testbed.kube.ports import free_ports

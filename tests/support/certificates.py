@@ -9,8 +9,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from replicator.transport.certificate_authority import Authority, Issued, create_ca, issue
-from replicator.transport.pem import certificates_pem, key_pem
+from replicator.gossip.transport.certificate_authority import Authority, Issued, create_ca, issue
+from replicator.gossip.transport.pem import certificates_pem, key_pem
 
 CLUSTERSET = "prod"
 CLUSTER = "fjord"

@@ -14,12 +14,12 @@ from clusters.model import ServiceKey
 from clusters.reading.catalog import ServiceCatalog
 from clusters.reading.unmanaged import UnmanagedSlices
 from replicator.agent.local_cluster import LocalCluster
-from replicator.agent.views.drains import DrainViews
 from replicator.config import parse_config
-from replicator.controllers.own_slices import OwnSlices
-from replicator.controllers.remote_view import RemoteView
+from replicator.failover.controllers.own_slices import OwnSlices
+from replicator.failover.controllers.remote_view import RemoteView
+from replicator.gossip.origins.decisions import Subject
 from replicator.metrics import Metrics
-from replicator.origins.decisions import Subject
+from replicator.reports.views.drains import DrainViews
 from testbed.virtual.object_store import ObjectStore
 from testbed.virtual.write_rules import WriteRejectedError
 from tests.support.clock import FakeClock

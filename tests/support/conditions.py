@@ -2,7 +2,7 @@
 
 from dataclasses import fields, replace
 
-from replicator.routing.model import HEALTHY, Probed
+from replicator.failover.routing.model import HEALTHY, Probed
 
 _PROBED = {field.name for field in fields(Probed)}
 

@@ -3,8 +3,8 @@
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from replicator.transport.certificate_authority import Authority, create_ca
-from replicator.transport.pem import certificates_pem
+from replicator.gossip.transport.certificate_authority import Authority, create_ca
+from replicator.gossip.transport.pem import certificates_pem
 from tests.support.certificates import changed, changed_authority, now, pair, soon, write
 
 PARTS = ("leaf", "intermediate", "root")

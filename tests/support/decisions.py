@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from replicator.origins.decisions import (
+from replicator.gossip.origins.decisions import (
     FORGOTTEN,
     MEMBER,
     Decision,

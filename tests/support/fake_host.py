@@ -1,11 +1,11 @@
 """A host for the replication loop that records effects instead of performing them."""
 
 from clusters.model import ServiceKey
-from replicator.replication.effects import Changed, Drop, Notice, Remember, Spoken, Store
+from replicator.gossip.replication.effects import Changed, Drop, Notice, Remember, Spoken, Store
 
 
 class FakeHost:
-    """See :class:`~replicator.replication.loop.Host`."""
+    """See :class:`~replicator.gossip.replication.loop.Host`."""
 
     def __init__(self) -> None:
         self.kept: list[Store | Drop | Remember] = []

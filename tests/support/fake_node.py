@@ -1,8 +1,8 @@
 """A modelled host for the real Closer. tests/e2e/test_node_agent_*.py test the real host."""
 
-from replicator.node_agent.kube_proxy import Sync
-from replicator.node_agent.liveness import Liveness
-from replicator.node_agent.refusals import Refused
+from replicator.dataplane.node_agent.kube_proxy import Sync
+from replicator.dataplane.node_agent.liveness import Liveness
+from replicator.dataplane.node_agent.refusals import Refused
 
 
 class FakeNode:

@@ -3,7 +3,7 @@
 import asyncio
 import random
 
-from replicator.mtu.echo import Method, Negotiated, Reply
+from replicator.dataplane.mtu.echo import Method, Negotiated, Reply
 
 
 class FakePackets:

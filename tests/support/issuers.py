@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from replicator.protocol.identity import PeerIdentity
-from replicator.protocol.signatures import PrivateKey
-from replicator.transport.pem import certificates_pem, key_pem
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.protocol.signatures import PrivateKey
+from replicator.gossip.transport.pem import certificates_pem, key_pem
 from tests.support.certificates import now
 
 BOTH = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])

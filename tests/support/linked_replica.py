@@ -7,14 +7,14 @@ from crdt import OriginSet, StampClock
 from replicator.agent.links import Links
 from replicator.agent.storage.journal import Journal
 from replicator.agent.storage.recorder import Recorder
-from replicator.origins.elements import elements_of
-from replicator.origins.own_origin import OwnOrigin
-from replicator.protocol.identity import PeerIdentity
-from replicator.replication.loop import Loop
-from replicator.replication.replica import Replica
-from replicator.replication.session import Self
-from replicator.replication.startup import Start
-from replicator.transport.base import Refusal
+from replicator.gossip.origins.elements import elements_of
+from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.replication.loop import Loop
+from replicator.gossip.replication.replica import Replica
+from replicator.gossip.replication.session import Self
+from replicator.gossip.replication.startup import Start
+from replicator.gossip.transport.base import Refusal
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.support.clock import FakeClock
 from tests.support.fake_host import FakeHost

@@ -3,11 +3,11 @@
 from collections.abc import AsyncIterator, Mapping
 
 from clusters.model import Manifest
-from replicator.node_agent.flows import Socket
+from replicator.dataplane.node_agent.flows import Socket
 
 
 class ListedNodes:
-    """Implements :class:`replicator.connections.nodes.Lister` from each node agent's address."""
+    """Implements the census's ``Lister`` from each node agent's address."""
 
     def __init__(self, addresses: Mapping[str, Socket]) -> None:
         self._addresses = addresses

@@ -11,7 +11,7 @@ from pathlib import Path
 from crdt import Entry
 from replicator.agent.storage.journal import Journal, OwnState, RemoteState, StoredBatch
 from replicator.errors import JournalError
-from replicator.replication.effects import Store
+from replicator.gossip.replication.effects import Store
 
 _REMOVE = 1
 

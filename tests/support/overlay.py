@@ -2,7 +2,7 @@
 
 import pytest
 
-from replicator.replication import topology
+from replicator.gossip.replication import topology
 
 MESH_CLUSTERS = 32
 

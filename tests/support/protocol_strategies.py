@@ -5,7 +5,7 @@ from dataclasses import replace
 from hypothesis import strategies as st
 
 from crdt import Base, Head, Version
-from replicator.protocol import messages as m
+from replicator.gossip.protocol import messages as m
 
 INT63 = 2**63 - 1
 

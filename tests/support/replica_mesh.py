@@ -10,6 +10,13 @@ from typing import Any
 
 from clusters.model import Endpoint, ExportedService, LocalService, Port, ServiceKey
 from crdt import ZERO, Head, OriginSet, Version
+from replicator.gossip.origins.own_origin import OwnBatch
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import decode
+from replicator.gossip.replication.effects import Changed, Effect, Notice
+from replicator.gossip.replication.replica import Replica
+from replicator.gossip.replication.sending import CHUNK_BYTES
 from replicator.lab.simulation.disk import Disk
 from replicator.lab.simulation.event_loop import Stage
 from replicator.lab.simulation.invariants import Monitor
@@ -18,13 +25,6 @@ from replicator.lab.simulation.network import Link, Pipe
 from replicator.lab.simulation.plan import Plan
 from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.region import WALL_NS, Site
-from replicator.origins.own_origin import OwnBatch
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.protocol import messages as m
-from replicator.protocol.codec import decode
-from replicator.replication.effects import Changed, Effect, Notice
-from replicator.replication.replica import Replica
-from replicator.replication.sending import CHUNK_BYTES
 from testbed.signers import FakeSigner, FakeVerifier
 
 CART = ServiceKey("shop", "cart")

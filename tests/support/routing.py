@@ -3,10 +3,10 @@
 from clusters.base import ClusterHealth
 from clusters.model import LocalService
 from clusters.runtime.defects import Uncontained
-from replicator.controllers.assembly import build_planner
-from replicator.controllers.inventory import InventorySettings
-from replicator.controllers.plan_writer import PlanWriter
-from replicator.origins.decisions import Rules
+from replicator.failover.controllers.assembly import build_planner
+from replicator.failover.controllers.inventory import InventorySettings
+from replicator.failover.controllers.plan_writer import PlanWriter
+from replicator.gossip.origins.decisions import Rules
 from tests.clusters.makers import CART
 
 

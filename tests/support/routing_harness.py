@@ -7,9 +7,9 @@ from clusters.model import Endpoint, Port
 from clusters.names import LABEL_PROXIED, source_cluster_of
 from clusters.reading.catalog import ServiceCatalog
 from clusters.settings import ExportMode, NamespaceFilter
-from replicator.controllers.probe_source import ProbeSource
-from replicator.origins.decisions import Rules, counting
-from replicator.routing.model import DataPath, Reachability, Verdict, VerdictScope
+from replicator.failover.controllers.probe_source import ProbeSource
+from replicator.failover.routing.model import DataPath, Reachability, Verdict, VerdictScope
+from replicator.gossip.origins.decisions import Rules, counting
 from testbed.virtual.object_store import ObjectStore, key_of
 from tests.clusters.makers import CART, entry, object_of, slice_of
 from tests.support.clock import FakeClock

@@ -2,12 +2,12 @@
 
 from clusters.model import ServiceKey
 from crdt import Head, OriginSet, StampClock
+from replicator.gossip.origins.elements import elements_of
+from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import decode, encode
+from replicator.gossip.replication.effects import Effect
 from replicator.lab.simulation.region import WALL_NS
-from replicator.origins.elements import elements_of
-from replicator.origins.own_origin import OwnOrigin
-from replicator.protocol import messages as m
-from replicator.protocol.codec import decode, encode
-from replicator.replication.effects import Effect
 from testbed.signers import FakeSigner
 from tests.support.replica_mesh import CART, Node, ReplicaMesh, local
 

@@ -15,7 +15,7 @@ PROJECT: dict[str, Any] = {
                 {"type": "layers", "layers": ["replicator"]},
                 {
                     "type": "forbidden",
-                    "source_modules": ["crdt", "replicator.protocol.codec"],
+                    "source_modules": ["crdt", "replicator.gossip.protocol.codec"],
                     "forbidden_modules": ["asyncio", "os"],
                 },
                 {
@@ -51,7 +51,7 @@ def run_gate(**files: dict[str, Any]) -> tuple[list[str], bool]:
 
 
 def test_modules_that_may_not_import_asyncio_count_as_io_free() -> None:
-    assert pure_modules(PROJECT) == {"crdt", "replicator.protocol.codec"}
+    assert pure_modules(PROJECT) == {"crdt", "replicator.gossip.protocol.codec"}
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_modules_that_may_not_import_asyncio_count_as_io_free() -> None:
         ("crdt/stamp.py", True),
         ("crdt/__init__.py", True),
         ("crdt/testing/laws.py", True),
-        ("replicator/protocol/codec.py", True),
+        ("replicator/gossip/protocol/codec.py", True),
         ("replicator/codec_other.py", False),
         ("replicator/agent/agent.py", False),
         ("crdtx/a.py", False),

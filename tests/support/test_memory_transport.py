@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from replicator.errors import RefusedError, TransportError
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import HIGH_WATER, Link, LinkClosed
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.base import HIGH_WATER, Link, LinkClosed
 from testbed.virtual.memory_transport import MemoryNetwork
 from tests.support.transports import LinkCollector, identity
 

@@ -11,15 +11,15 @@ from typing import Any, Protocol
 import pytest
 from cryptography import x509
 
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import Admit, Dialer, Link, LinkClosed, Listener
-from replicator.transport.certificate_authority import Authority, Issued
-from replicator.transport.credentials import Tls
-from replicator.transport.dialer import TlsDialer
-from replicator.transport.listener import TlsListener
-from replicator.transport.overload.link_limiter import Bounds
-from replicator.transport.overload.load import Load
-from replicator.transport.tls import LiveTls
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.base import Admit, Dialer, Link, LinkClosed, Listener
+from replicator.gossip.transport.certificate_authority import Authority, Issued
+from replicator.gossip.transport.credentials import Tls
+from replicator.gossip.transport.dialer import TlsDialer
+from replicator.gossip.transport.listener import TlsListener
+from replicator.gossip.transport.overload.link_limiter import Bounds
+from replicator.gossip.transport.overload.load import Load
+from replicator.gossip.transport.tls import LiveTls
 from testbed.virtual.memory_transport import MemoryNetwork, admit_all
 from tests.support import certificates
 from tests.support.certificates import CLUSTERSET, now

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Sequence
 from clusters.model import Endpoint, Endpoints, ExportedService, LocalService, Port, ServiceKey
 from clusters.runtime.work_queue import WorkQueue
 from clusters.simulated import SimulatedCluster
-from replicator.origins.decisions import Rules, Setting, Subject, counting
-from replicator.routing.staleness import Policy, Rule
+from replicator.failover.routing.staleness import Policy, Rule
+from replicator.gossip.origins.decisions import Rules, Setting, Subject, counting
 from tests.support.clock import FakeClock
 from tests.support.decisions import decision
 from tests.support.routing import FakeRemoteView, StaticCluster, planner_of, writer_of

@@ -2,8 +2,8 @@
 
 from clusters.model import Endpoint, Endpoints, Port, ServiceKey
 from clusters.policy import IMPORT_DEFAULT
-from replicator.routing.decide import route
-from replicator.routing.model import Inputs, Output
+from replicator.failover.routing.decide import route
+from replicator.failover.routing.model import Inputs, Output
 
 GRPC = (Port("grpc", 50051),)
 

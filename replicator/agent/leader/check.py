@@ -9,8 +9,7 @@ import orjson
 
 from clusters.lease.steps import REFUSED, Answer
 from clusters.lease.store import Contact, checked_contact
-from replicator.api.address import Address, TcpAddress, is_loopback, parse_address
-from replicator.api.listeners import LEADER_PATH
+from replicator.address import LEADER_PATH, Address, TcpAddress, is_loopback, parse_address
 
 _MAX_BYTES = 1024
 

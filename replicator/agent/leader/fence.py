@@ -10,7 +10,7 @@ from clusters.base import Apply
 from clusters.errors import ClusterUnavailableError, WriteError
 from clusters.model import Priority, SliceChange
 from replicator.agent.leader.election import Leadership
-from replicator.checkpoint.keeper import Store
+from replicator.failover.checkpoint.keeper import Store
 
 _WAIT_SECONDS = 1.0
 """A write that would wait longer fails, so that it is planned again from current state."""

@@ -11,8 +11,8 @@ from clusters.runtime.clock import Clock, race
 from replicator.agent.leader.election import Leadership
 from replicator.agent.standby_probes.standby import ProbeResponder
 from replicator.errors import ReplicatorError
-from replicator.transport.base import STANDBY_PATH, PeerRefusedError
-from replicator.transport.dialer import TlsDialer
+from replicator.gossip.transport.base import STANDBY_PATH, PeerRefusedError
+from replicator.gossip.transport.dialer import TlsDialer
 
 _DIAL_SECONDS = 3.0
 _FIRST_RETRY_SECONDS = 0.25

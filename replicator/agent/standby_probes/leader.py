@@ -19,14 +19,14 @@ from replicator.agent.standby_probes.messages import (
     malformed,
 )
 from replicator.errors import ProtocolError
-from replicator.probing.dialer import RemoteDial, longest_seconds
-from replicator.probing.latency import LONGEST_TIMEOUT
-from replicator.probing.prober import MOST_SOCKETS
-from replicator.probing.result import Result
-from replicator.protocol.identity import read_certificate
-from replicator.transport.base import NORMAL, Link, LinkClosed
-from replicator.transport.log_limiter import LogRateLimiter
-from replicator.transport.tls import LiveTls
+from replicator.failover.probing.dialer import RemoteDial, longest_seconds
+from replicator.failover.probing.latency import LONGEST_TIMEOUT
+from replicator.failover.probing.prober import MOST_SOCKETS
+from replicator.failover.probing.result import Result
+from replicator.gossip.protocol.identity import read_certificate
+from replicator.gossip.transport.base import NORMAL, Link, LinkClosed
+from replicator.gossip.transport.log_limiter import LogRateLimiter
+from replicator.gossip.transport.tls import LiveTls
 
 _HUNG_SECONDS = 3 * HEARTBEAT_SECONDS
 """A standby without a heartbeat for this long gets no requests. It is less than a probe timeout."""
@@ -101,7 +101,7 @@ class StandbyDial(RemoteDial):
     async def __call__(
         self, address: str, port: int, seconds: float, *, thoroughly: bool = False
     ) -> tuple[Result, float]:
-        """Implement :data:`~replicator.probing.dialer.Dial`."""
+        """Implement :data:`~replicator.failover.probing.dialer.Dial`."""
         standby = self._choose()
         if standby is None or len(standby.pending) >= 2 * MOST_SOCKETS:
             return _NO_RESULT

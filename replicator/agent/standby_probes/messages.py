@@ -5,8 +5,8 @@ from typing import Annotated, Literal
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
 from replicator.errors import ProtocolError
-from replicator.probing.latency import LONGEST_TIMEOUT
-from replicator.probing.result import Result
+from replicator.failover.probing.latency import LONGEST_TIMEOUT
+from replicator.failover.probing.result import Result
 
 HEARTBEAT_SECONDS = 0.25
 POLICY_VIOLATION = 1008

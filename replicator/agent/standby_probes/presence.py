@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from clusters.base import Cluster
 from clusters.runtime.problem import Problem
 from replicator.agent.standby_probes.leader import StandbyDial
+from replicator.failover.probing.prober import Scope
 from replicator.formats.status import StandbyRow
-from replicator.probing.prober import Scope
 
 QUIET_SECONDS = 120.0
 """A rollout or a takeover leaves the leader alone for less than this."""

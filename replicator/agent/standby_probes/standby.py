@@ -25,12 +25,12 @@ from replicator.agent.standby_probes.messages import (
     malformed,
 )
 from replicator.errors import ProtocolError
-from replicator.origins.elements import may_be_visible
-from replicator.probing.dialer import Dial, thorough, with_handshake
-from replicator.probing.ports import may_probe
-from replicator.probing.prober import MOST_SOCKETS, Scope
-from replicator.probing.result import Result
-from replicator.transport.base import NORMAL, Link, LinkClosed
+from replicator.failover.probing.dialer import Dial, thorough, with_handshake
+from replicator.failover.probing.ports import may_probe
+from replicator.failover.probing.prober import MOST_SOCKETS, Scope
+from replicator.failover.probing.result import Result
+from replicator.gossip.origins.elements import may_be_visible
+from replicator.gossip.transport.base import NORMAL, Link, LinkClosed
 
 _STALL_SECONDS = 2 * HEARTBEAT_SECONDS
 """A longer gap between heartbeats means that this process did not run."""

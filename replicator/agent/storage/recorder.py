@@ -24,9 +24,9 @@ from crdt import Origin
 from replicator.agent.storage.database import hanging
 from replicator.agent.storage.journal import Journal
 from replicator.errors import JournalError
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.replication.effects import Drop, Remember, Store
-from replicator.replication.receiving import stored
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.replication.effects import Drop, Remember, Store
+from replicator.gossip.replication.receiving import stored
 
 _BACKLOG = 512
 GATHER_SECONDS = 0.25

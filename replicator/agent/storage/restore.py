@@ -17,17 +17,17 @@ from replicator.agent.storage.journal import Journal, OwnState, RemoteState
 from replicator.agent.storage.source_record import former_run
 from replicator.config import Config
 from replicator.errors import JournalError, ProtocolError
-from replicator.origins import unsigned_decisions
-from replicator.origins.own_origin import OwnOrigin
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.protocol.codec import decode_record
-from replicator.protocol.sharded_heads import LegacyHead, decode_stored_head
-from replicator.protocol.signatures import Signer
-from replicator.replication.decision_times import ENDED
-from replicator.replication.decisions import REPLACED, Written
-from replicator.replication.replica import Replica
-from replicator.replication.session import Self
-from replicator.transport.credentials import Credentials
+from replicator.gossip.origins import unsigned_decisions
+from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.protocol.codec import decode_record
+from replicator.gossip.protocol.sharded_heads import LegacyHead, decode_stored_head
+from replicator.gossip.protocol.signatures import Signer
+from replicator.gossip.replication.decision_times import ENDED
+from replicator.gossip.replication.decisions import REPLACED, Written
+from replicator.gossip.replication.replica import Replica
+from replicator.gossip.replication.session import Self
+from replicator.gossip.transport.credentials import Credentials
 
 _log = structlog.get_logger()
 

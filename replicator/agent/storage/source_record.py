@@ -17,7 +17,7 @@ from clusters.model import ServiceKey
 from clusters.names import Reference
 from crdt import Head, pack, unpack
 from replicator.agent.storage.journal import Journal
-from replicator.origins.own_origin import OwnOrigin
+from replicator.gossip.origins.own_origin import OwnOrigin
 
 _RECORD = "source/1/record"
 _HEAD = "source/1/head"

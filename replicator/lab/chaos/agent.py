@@ -6,8 +6,8 @@ Usage: ``python -m replicator.lab.chaos.agent --config FILE``.
 import sys
 from pathlib import Path
 
-from replicator.agent.surroundings import Surroundings
 from replicator.cli.agent import run_agent
+from replicator.daemon.surroundings import Surroundings
 from replicator.lab.chaos.pod_network import PodNetwork
 from replicator.lab.chaos.skewed_clock import SetClock
 

@@ -12,9 +12,8 @@ from typing import Any
 
 import aiohttp
 
-from replicator.api.address import parse_address
-from replicator.api.client import AgentClient
-from replicator.console.cluster_access import (
+from replicator.address import parse_address
+from replicator.cli.console.cluster_access import (
     AGENTS,
     LEADING,
     forward,
@@ -22,8 +21,9 @@ from replicator.console.cluster_access import (
     kubectl_command,
     not_deleted,
 )
-from replicator.console.kubectl_process import ErrorOutput, kill_with_descendants
+from replicator.cli.console.kubectl_process import ErrorOutput, kill_with_descendants
 from replicator.errors import InputError, ReplicatorError, UnreachableError
+from replicator.reports.api.client import AgentClient
 
 _STATUS_SECONDS = 3.0
 _API_SECONDS = 2.0

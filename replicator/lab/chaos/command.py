@@ -10,9 +10,9 @@ from typing import Any
 import click
 
 from clusters.runtime.clock import SystemClock
-from replicator.console.cluster_access import NAMESPACE
-from replicator.console.options import PATH, ValueChoice
-from replicator.console.output import SummaryFormat, emit, render, say, shown_name, table, warn
+from replicator.cli.console.cluster_access import NAMESPACE
+from replicator.cli.console.options import PATH, ValueChoice
+from replicator.cli.console.output import SummaryFormat, emit, render, say, shown_name, table, warn
 from replicator.errors import CheckFailedError, InputError
 from replicator.lab.chaos.ci_reports import junit, sarif
 from replicator.lab.chaos.environment import check

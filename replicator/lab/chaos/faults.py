@@ -19,11 +19,11 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from replicator.gossip.transport.certificate_authority import CLUSTER_DAYS
 from replicator.lab.chaos.environment import by_command
 from replicator.lab.chaos.script import Fault, Kind
 from replicator.lab.chaos.skewed_clock import set_clock
 from replicator.lab.chaos.world import ChaosWorld
-from replicator.transport.certificate_authority import CLUSTER_DAYS
 
 type Injector = Callable[[ChaosWorld, Fault], AbstractAsyncContextManager[None]]
 

@@ -16,11 +16,8 @@ from clusters.names import LABEL_PROXIED, LABEL_SOURCE_CLUSTER
 from clusters.policy import PROBE
 from clusters.reading.opt_in import GLOBAL_ANNOTATION
 from clusters.runtime.clock import Clock
-from replicator.console.cluster_access import AGENTS
-from replicator.console.output import warn
-from replicator.diagnosis.codes import Trait
-from replicator.diagnosis.document import as_status
-from replicator.diagnosis.findings import findings_of
+from replicator.cli.console.cluster_access import AGENTS
+from replicator.cli.console.output import warn
 from replicator.errors import UnreachableError
 from replicator.lab.chaos.cluster import Cluster
 from replicator.lab.chaos.environment import by_command
@@ -29,6 +26,9 @@ from replicator.lab.chaos.ledger import SERVICES, Element
 from replicator.lab.chaos.run import View
 from replicator.lab.chaos.script import Fault, Kind, Script
 from replicator.lab.chaos.traffic import IMPORTED, Routes, routes_of
+from replicator.reports.diagnosis.codes import Trait
+from replicator.reports.diagnosis.document import as_status
+from replicator.reports.diagnosis.findings import findings_of
 
 _RETRY_SECONDS = 0.1
 _NAMESPACES = "/apis/discovery.k8s.io/v1/namespaces"

@@ -5,9 +5,9 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from clusters.runtime.clock import Clock
+from replicator.failover.probing.reachability import Result
 from replicator.lab.chaos.folders import replace
 from replicator.lab.chaos.ledger import region_number
-from replicator.probing.reachability import Result
 
 _FILE = "unreachable.json"
 _RTT_SECONDS = 0.05
@@ -26,7 +26,7 @@ class PodNetwork:
         self._clock = clock
 
     async def dial(self, address: str, _port: int, seconds: float) -> tuple[Result, float]:
-        """Implement :data:`~replicator.probing.dialer.Dial`."""
+        """Implement :data:`~replicator.failover.probing.dialer.Dial`."""
         if self._path.exists() and region_number(address) in json.loads(self._path.read_bytes()):
             await self._clock.sleep(seconds)
             return Result.TIMEOUT, seconds

@@ -5,11 +5,11 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any
 
-from replicator.api.address import Address
-from replicator.api.client import AgentClient
-from replicator.api.views import Selection
+from replicator.address import Address
 from replicator.errors import ReplicatorError
 from replicator.lab.chaos.ledger import Change, Element
+from replicator.reports.api.client import AgentClient
+from replicator.reports.api.views import Selection
 
 _TIMEOUT_SECONDS = 3600.0
 """Long enough for a paused agent to resume on the same stream."""

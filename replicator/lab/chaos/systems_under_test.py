@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from clusters.runtime.clock import Clock
-from replicator.console.output import read_file, shown_name, warn
+from replicator.cli.console.output import read_file, shown_name, warn
 from replicator.errors import InputError
 from replicator.lab.chaos.cluster import Cluster
 from replicator.lab.chaos.etcd import UNSUPPORTED, Etcd

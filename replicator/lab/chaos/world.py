@@ -16,10 +16,12 @@ from pathlib import Path
 from typing import Any
 
 from clusters.runtime.clock import Clock
-from replicator.api.client import AgentClient
-from replicator.diagnosis.document import as_status
-from replicator.diagnosis.findings import findings_of
 from replicator.errors import CheckFailedError
+from replicator.gossip.transport.certificate_authority import (
+    Authority,
+    issue,
+    save_pair,
+)
 from replicator.lab.chaos.folders import Target, manifest, replace
 from replicator.lab.chaos.ledger import SERVICES
 from replicator.lab.chaos.pod_network import set_unreachable
@@ -29,11 +31,9 @@ from replicator.lab.chaos.streams import Streams
 from replicator.lab.chaos.traffic import Routes, routes_of
 from replicator.lab.harness.processes import AGENT, Churn, World
 from replicator.lab.harness.relay import one_way_ms
-from replicator.transport.certificate_authority import (
-    Authority,
-    issue,
-    save_pair,
-)
+from replicator.reports.api.client import AgentClient
+from replicator.reports.diagnosis.document import as_status
+from replicator.reports.diagnosis.findings import findings_of
 
 _TIMEOUT_SECONDS = 3.0
 """The timeout of a status request."""

@@ -8,9 +8,9 @@ import sys
 from pathlib import Path
 
 from clusters.runtime.clock import SystemClock
-from replicator.agent.surroundings import Surroundings
 from replicator.cli.agent import run_agent
 from replicator.config import load_config
+from replicator.daemon.surroundings import Surroundings
 from replicator.lab.demo.network import FILE, ProbeDialer
 
 

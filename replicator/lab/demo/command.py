@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
-from replicator.console.options import PATH, NumberRange
-from replicator.console.output import warn, write_file
+from replicator.cli.console.options import PATH, NumberRange
+from replicator.cli.console.output import warn, write_file
 from replicator.errors import InputError
 
 _SIGNALLED = 128

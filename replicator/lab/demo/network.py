@@ -9,10 +9,10 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from clusters.runtime.clock import Clock
+from replicator.failover.probing.dialer import dial_tcp
+from replicator.failover.probing.reachability import Result
 from replicator.lab.chaos.folders import replace
 from replicator.lab.harness.relay import one_way_ms
-from replicator.probing.dialer import dial_tcp
-from replicator.probing.reachability import Result
 
 LOOPBACK = "127.0.0.1"
 FILE = "network.json"
@@ -73,7 +73,7 @@ class ProbeDialer:
     clock: Clock
 
     async def dial(self, address: str, _port: int, seconds: float) -> tuple[Result, float]:
-        """Implement :data:`~replicator.probing.dialer.Dial`."""
+        """Implement :data:`~replicator.failover.probing.dialer.Dial`."""
         network = Network.load(self.path)
         pod = network.pods.get(address)
         if pod is None:

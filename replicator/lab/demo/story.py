@@ -2,16 +2,16 @@
 
 from itertools import takewhile
 
-from replicator.console.output import write_file
+from replicator.cli.console.output import write_file
 from replicator.errors import CheckFailedError
+from replicator.failover.probing.recovery import RECOVERY_SECONDS
+from replicator.failover.routing.evaluation import FAILBACK_SECONDS
 from replicator.lab.demo import picture
 from replicator.lab.demo.clients import Client, moved_at
 from replicator.lab.demo.stage import Stage, named
 from replicator.lab.demo.workload import CART, zones_of
 from replicator.lab.demo.world import READINESS_SECONDS
 from replicator.lab.harness.relay import PLACES
-from replicator.probing.recovery import RECOVERY_SECONDS
-from replicator.routing.evaluation import FAILBACK_SECONDS
 from replicator.units import plural
 
 _ACTS = ("pods die", "goes dark", "returns", "drain")

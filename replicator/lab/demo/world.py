@@ -12,15 +12,15 @@ import aiohttp
 from aiohttp import web
 
 from clusters.runtime.clock import Clock
+from replicator.cli.console.output import Format
 from replicator.cli.signing import Options, submit
-from replicator.console.output import Format
+from replicator.gossip.origins.decisions import DRAIN, DRAINED
 from replicator.lab.chaos.folders import Target, replace
 from replicator.lab.demo import workload
 from replicator.lab.demo.network import FILE, LOOPBACK, Network, Pod
 from replicator.lab.demo.workload import CART, SERVICES
 from replicator.lab.harness.processes import Churn, World
 from replicator.lab.harness.summary import Reading
-from replicator.origins.decisions import DRAIN, DRAINED
 
 READINESS_SECONDS = 1.0
 """How long the simulated kubelet takes to notice that a pod has stopped or started."""

@@ -18,14 +18,9 @@ from pathlib import Path
 from typing import Any
 
 from clusters.runtime.clock import Clock
-from replicator.api.address import TcpAddress
-from replicator.api.client import AgentClient
+from replicator.address import TcpAddress
 from replicator.errors import CheckFailedError, ReplicatorError
-from replicator.lab.harness import summary
-from replicator.lab.harness.child_process import ChildProcess, last_lines
-from replicator.lab.harness.relay import RelayMesh
-from replicator.lab.harness.summary import Reading
-from replicator.transport.certificate_authority import (
+from replicator.gossip.transport.certificate_authority import (
     Authority,
     create_ca,
     issue,
@@ -33,6 +28,11 @@ from replicator.transport.certificate_authority import (
     save_operator,
     save_pair,
 )
+from replicator.lab.harness import summary
+from replicator.lab.harness.child_process import ChildProcess, last_lines
+from replicator.lab.harness.relay import RelayMesh
+from replicator.lab.harness.summary import Reading
+from replicator.reports.api.client import AgentClient
 
 AGENT = (sys.executable, "-m", "replicator", "agent")
 _CLUSTERSET = "demo"

@@ -9,8 +9,8 @@ from typing import Any, TextIO
 
 import click
 
-from replicator.console.options import PATH, NumberRange, ValueChoice
-from replicator.console.output import SummaryFormat, emit, read_file, say, table, write_file
+from replicator.cli.console.options import PATH, NumberRange, ValueChoice
+from replicator.cli.console.output import SummaryFormat, emit, read_file, say, table, write_file
 from replicator.errors import CheckFailedError, InputError
 from replicator.lab.simulation.plan import Plan, Shape, faults_of, load, make_plan, numbers_of
 from replicator.lab.simulation.run import Cut, SimulationReport, command_of, run, shrunk

@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 
 from crdt import Entry, Origin, OriginSet, StampClock
 from crdt.entries import ADD
-from replicator.origins.own_origin import OwnBatch, OwnOrigin
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.protocol.codec import decode_head, decode_record
-from replicator.protocol.signatures import Signer
-from replicator.replication.effects import Drop, Store
+from replicator.gossip.origins.own_origin import OwnBatch, OwnOrigin
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.protocol.codec import decode_head, decode_record
+from replicator.gossip.protocol.signatures import Signer
+from replicator.gossip.replication.effects import Drop, Store
 
 type Rows = dict[bytes, Entry]
 

@@ -10,6 +10,8 @@ from collections.abc import Callable, Mapping
 from hashlib import blake2b
 from itertools import count
 
+from replicator.gossip.protocol.codec import decode
+from replicator.gossip.replication.effects import Effect
 from replicator.lab.simulation.disk import Disk
 from replicator.lab.simulation.invariants import Monitor
 from replicator.lab.simulation.network import WINDOW_BYTES, Network, Pipe
@@ -17,8 +19,6 @@ from replicator.lab.simulation.plan import Plan
 from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.region import Site
 from replicator.lab.simulation.versions import Release, newer_frames
-from replicator.protocol.codec import decode
-from replicator.replication.effects import Effect
 
 _TRACED_CHARACTERS = 300
 _SAME_TIME = 1e-6

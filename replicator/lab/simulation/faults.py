@@ -3,13 +3,7 @@
 from collections.abc import Callable
 
 from replicator.errors import ReplicatorError
-from replicator.lab.simulation.disk import Disk
-from replicator.lab.simulation.plan import CHANGE, SERVICES, SETTINGS, Step
-from replicator.lab.simulation.process import Process
-from replicator.lab.simulation.signers import operator
-from replicator.lab.simulation.versions import Release
-from replicator.lab.simulation.world import World
-from replicator.origins.decisions import (
+from replicator.gossip.origins.decisions import (
     ADMITTED,
     FORGOTTEN,
     MEMBER,
@@ -19,6 +13,12 @@ from replicator.origins.decisions import (
     Topic,
     outdoing,
 )
+from replicator.lab.simulation.disk import Disk
+from replicator.lab.simulation.plan import CHANGE, SERVICES, SETTINGS, Step
+from replicator.lab.simulation.process import Process
+from replicator.lab.simulation.signers import operator
+from replicator.lab.simulation.versions import Release
+from replicator.lab.simulation.world import World
 
 _ENDS = ("both", "near", "far")
 

@@ -21,6 +21,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from crdt import ZERO, Head, Origin, Version
+from replicator.gossip.origins.decisions import is_decision
+from replicator.gossip.origins.own_origin import OwnBatch
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.replication.effects import Changed
 from replicator.lab.simulation.ledger import (
     NOTHING,
     ExpectedDecisions,
@@ -32,11 +37,6 @@ from replicator.lab.simulation.ledger import (
 )
 from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.versions import read_once
-from replicator.origins.decisions import is_decision
-from replicator.origins.own_origin import OwnBatch
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.protocol import messages as m
-from replicator.replication.effects import Changed
 
 _CREDIT = 16
 """Each commit adds this many elements to the budget for full comparisons."""

@@ -7,8 +7,7 @@ be forged, but the simulation has no attackers. The hashes are process-local and
 from collections.abc import Iterable
 
 from crdt import Change, OriginSet
-from replicator.lab.simulation.disk import Disk, Rows
-from replicator.origins.decisions import (
+from replicator.gossip.origins.decisions import (
     MEMBER,
     Decision,
     Subject,
@@ -17,6 +16,7 @@ from replicator.origins.decisions import (
     is_forgotten,
     takes,
 )
+from replicator.lab.simulation.disk import Disk, Rows
 
 type Mark = tuple[int, int]
 """The number of live elements, and the sum of their (element, value) hashes."""

@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, fields, replace
 from typing import Any, NamedTuple
 
 from replicator.errors import InputError
-from replicator.replication.loop import TICK_SECONDS
+from replicator.gossip.replication.loop import TICK_SECONDS
 
 CHANGE = "change"
 """``region`` publishes service ``other``. The bits of ``amount`` encode endpoints and readiness."""

@@ -1,7 +1,7 @@
 """One simulated agent process: the production core with a simulated disk and site.
 
-It implements :class:`~replicator.replication.loop.Host` without blocking. Sessions that need the
-network are queued in ``woken`` and ``closing``.
+It implements :class:`~replicator.gossip.replication.loop.Host` without blocking. Sessions that need
+the network are queued in ``woken`` and ``closing``.
 """
 
 import random
@@ -10,6 +10,18 @@ from functools import cached_property
 
 from clusters.model import ServiceKey
 from crdt import Origin
+from replicator.gossip.origins.decisions import is_decision
+from replicator.gossip.origins.elements import ClusterInfo, cluster_element, elements_of, service_of
+from replicator.gossip.origins.own_origin import OwnBatch
+from replicator.gossip.protocol.signatures import Signer, Verifier
+from replicator.gossip.replication.decision_times import ENDED
+from replicator.gossip.replication.decisions import REPLACED
+from replicator.gossip.replication.effects import Changed, Drop, Notice, Remember, Spoken, Store
+from replicator.gossip.replication.loop import Loop
+from replicator.gossip.replication.replica import Replica
+from replicator.gossip.replication.sending import Outflow
+from replicator.gossip.replication.startup import Start
+from replicator.gossip.replication.topology import Overlay
 from replicator.lab.simulation.disk import Disk
 from replicator.lab.simulation.ledger import counted, mark_of
 from replicator.lab.simulation.plan import Plan
@@ -23,18 +35,6 @@ from replicator.lab.simulation.versions import (
     stated_by,
     unknown_elements,
 )
-from replicator.origins.decisions import is_decision
-from replicator.origins.elements import ClusterInfo, cluster_element, elements_of, service_of
-from replicator.origins.own_origin import OwnBatch
-from replicator.protocol.signatures import Signer, Verifier
-from replicator.replication.decision_times import ENDED
-from replicator.replication.decisions import REPLACED
-from replicator.replication.effects import Changed, Drop, Notice, Remember, Spoken, Store
-from replicator.replication.loop import Loop
-from replicator.replication.replica import Replica
-from replicator.replication.sending import Outflow
-from replicator.replication.startup import Start
-from replicator.replication.topology import Overlay
 
 _FSYNC_SECONDS = (0.001, 0.02)
 

@@ -15,7 +15,11 @@ from math import inf
 
 from clusters.model import Endpoints, ServiceKey
 from clusters.policy import AFFINITY, FAILOVER, MIN_READY, REST
-from replicator.checkpoint.document import Checkpoint, decode, encode
+from replicator.failover.checkpoint.document import Checkpoint, decode, encode
+from replicator.failover.probing.reachability import TICK_SECONDS
+from replicator.failover.routing import decide
+from replicator.failover.routing.model import Output, Route
+from replicator.gossip.origins.decisions import UNTOUCHED
 from replicator.lab.simulation.data_path import SimulatedPath
 from replicator.lab.simulation.disk import Disk
 from replicator.lab.simulation.invariants import Violation
@@ -23,10 +27,6 @@ from replicator.lab.simulation.plan import Routing
 from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.routing_agent import ApiServer, RoutingAgent
 from replicator.lab.simulation.world import World
-from replicator.origins.decisions import UNTOUCHED
-from replicator.probing.reachability import TICK_SECONDS
-from replicator.routing import decide
-from replicator.routing.model import Output, Route
 
 
 class RoutingChecker:

@@ -16,16 +16,16 @@ from clusters.model import (
 from clusters.names import source_cluster_of
 from clusters.runtime.defects import Uncontained
 from clusters.simulated import SimulatedCluster
-from replicator.controllers.assembly import build_planner
-from replicator.controllers.inventory import InventorySettings
-from replicator.controllers.probe_source import ProbeSource
-from replicator.controllers.remote_view import RemoteView
-from replicator.controllers.renderers import RoutedService
-from replicator.controllers.router import Router
+from replicator.failover.controllers.assembly import build_planner
+from replicator.failover.controllers.inventory import InventorySettings
+from replicator.failover.controllers.probe_source import ProbeSource
+from replicator.failover.controllers.remote_view import RemoteView
+from replicator.failover.controllers.renderers import RoutedService
+from replicator.failover.controllers.router import Router
+from replicator.failover.probing.reachability import PathMonitor, PathState
+from replicator.failover.routing.model import Output, Route
 from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.region import Site, SiteClock
-from replicator.probing.reachability import PathMonitor, PathState
-from replicator.routing.model import Output, Route
 
 
 class ApiServer(SimulatedCluster):

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import combinations
 
+from replicator.gossip.origins.decisions import ADMITTED, MEMBER, Subject
 from replicator.lab.simulation.event_loop import Trace
 from replicator.lab.simulation.faults import decide, finish_upgrade, perform
 from replicator.lab.simulation.invariants import Violation
@@ -15,7 +16,6 @@ from replicator.lab.simulation.plan import FAULTS, Plan, Shape, list_of, make_pl
 from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.routing import RoutingChecker
 from replicator.lab.simulation.world import World
-from replicator.origins.decisions import ADMITTED, MEMBER, Subject
 
 REST_SECONDS = 120.0
 """The limit in virtual seconds for convergence after all faults are repaired."""

@@ -1,7 +1,7 @@
 """Keyed hashes that replace signatures in the simulator, for speed.
 
-They implement the protocols of :mod:`replicator.protocol.signatures`. The key is the cluster's
-name, so simulation results say nothing about the security of real signatures.
+They implement the protocols of :mod:`replicator.gossip.protocol.signatures`. The key is the
+cluster's name, so simulation results say nothing about the security of real signatures.
 """
 
 from functools import lru_cache
@@ -9,12 +9,12 @@ from hashlib import blake2b
 
 from crdt import Head
 from replicator.errors import ProtocolError
-from replicator.protocol.messages import Record
-from replicator.protocol.signatures import ALWAYS, Signed, Span
+from replicator.gossip.protocol.messages import Record
+from replicator.gossip.protocol.signatures import ALWAYS, Signed, Span
 
 
 class KeyedSigner:
-    """Implements :class:`~replicator.protocol.signatures.Signer` for one cluster."""
+    """Implements :class:`~replicator.gossip.protocol.signatures.Signer` for one cluster."""
 
     __slots__ = ("_chain", "_key_id", "_secret")
 

@@ -14,10 +14,10 @@ import msgpack
 
 from clusters.model import ServiceKey
 from crdt import pack
-from replicator.origins.schema import unpack
-from replicator.protocol import messages as m
-from replicator.protocol.codec import MINOR, decode
-from replicator.replication.session import Self
+from replicator.gossip.origins.schema import unpack
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import MINOR, decode
+from replicator.gossip.replication.session import Self
 
 type View = dict[bytes, bytes]
 UNKNOWN_KIND = 77

@@ -7,7 +7,7 @@ import pytest
 
 from clusters.runtime.lookups import FallbackResolver, Resolver, listening_addresses, lookup_seconds
 from clusters.runtime.threads import use_daemon_threads
-from replicator.transport.overload.connection_limiter import listen
+from replicator.gossip.transport.overload.connection_limiter import listen
 from testbed.waiting import eventually
 from tests.support.hangs import Gate, SystemResolver
 

@@ -5,7 +5,7 @@ import tempfile
 import pytest
 
 from clusters.runtime.secret_file import load_from_memory, secret_file
-from replicator.transport.pem import certificates_pem, key_pem
+from replicator.gossip.transport.pem import certificates_pem, key_pem
 from tests.support.certificates import authority, new_key, pair
 
 

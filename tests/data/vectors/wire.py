@@ -3,10 +3,11 @@
 from dataclasses import replace
 from hashlib import blake2b
 
-from crdt import Base, Head, Version, pack
 from replicator.protocol import messages as m
 from replicator.protocol.codec import encode, encode_head
 from replicator.replication.clocks import exchange
+
+from crdt import Base, Head, Version, pack
 from tests.data.vectors.keys import (
     CLUSTERSET,
     FJORD,

@@ -14,7 +14,7 @@ import pytest
 import pytest_asyncio
 import yaml
 
-from replicator.console import cluster_access
+from replicator.cli.console import cluster_access
 from testbed.kube import tools
 from testbed.kube.api import Api
 from testbed.kube.processes import Program

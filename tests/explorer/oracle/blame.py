@@ -6,10 +6,10 @@ What is healthy comes from the schedule, the modelled network and kube-proxy alo
 from itertools import takewhile
 from math import inf
 
-from replicator.diagnosis.entries import entries_of
-from replicator.diagnosis.findings import with_findings
-from replicator.diagnosis.reports import diagnosis_of, examine
 from replicator.errors import UnreachableError
+from replicator.reports.diagnosis.entries import entries_of
+from replicator.reports.diagnosis.findings import with_findings
+from replicator.reports.diagnosis.reports import diagnosis_of, examine
 from testbed.world.kubernetes import NAMESPACE
 from testbed.world.schedule import CLUSTERS, PROFILES
 from tests.explorer.oracle.moves import Moves

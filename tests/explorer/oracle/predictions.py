@@ -10,11 +10,11 @@ agent can know that.
 
 from math import inf
 
-from replicator.api.schema.impact import DRAIN, OUTAGE, WhatIf
 from replicator.cli.drain_confirmations import Confirmations
 from replicator.cli.impact import result_of
 from replicator.cli.verdicts import prediction_error, wait_error
 from replicator.errors import ReplicatorError
+from replicator.formats.impact import DRAIN, OUTAGE, WhatIf
 from testbed.world.cluster import cluster_of
 from testbed.world.schedule import PROFILES
 from tests.explorer.oracle.timers import Timers

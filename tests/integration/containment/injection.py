@@ -7,7 +7,7 @@ from functools import wraps
 from pkgutil import resolve_name
 
 from clusters.model import ServiceKey
-from replicator.probing.saved_state import PathState
+from replicator.failover.probing.saved_state import PathState
 
 _HOLDERS = (
     *("key", "service", "kind", "scope", "target", "view", "manifest"),

@@ -4,8 +4,8 @@ import asyncio
 
 import orjson
 
-from replicator.api.queries import Queries
-from replicator.diagnosis.findings import with_findings
+from replicator.reports.api.queries import Queries
+from replicator.reports.diagnosis.findings import with_findings
 from testbed.world.actions import Actions
 from testbed.world.loop import SocketFreeLoop
 from testbed.world.schedule import CLUSTERS, Schedule

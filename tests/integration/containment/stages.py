@@ -6,37 +6,37 @@ READING = [
     "clusters.reading.objects:read_slice",
     "clusters.reading.exports:service_facts",
     "clusters.reading.catalog:ServiceCatalog._compute",
-    "replicator.companions.controller:Companions.object_changed",
+    "replicator.dataplane.companions.controller:Companions.object_changed",
     "clusters.reading.catalog:ServiceCatalog.local",
-    "replicator.origins.elements:elements_of",
-    "replicator.companions.node_ports:NodePorts._track",
-    "replicator.companions.node_ports:NodePorts.published",
-    "replicator.companions.node_ports:NodePorts.is_awaited",
+    "replicator.gossip.origins.elements:elements_of",
+    "replicator.dataplane.companions.node_ports:NodePorts._track",
+    "replicator.dataplane.companions.node_ports:NodePorts.published",
+    "replicator.dataplane.companions.node_ports:NodePorts.is_awaited",
 ]
 ROUTING = [
-    "replicator.controllers.inventory:Inventory.read",
-    "replicator.controllers.own_slices:OwnSlices.update",
-    "replicator.routing.decide:_route",
-    "replicator.controllers.remote_view:RemoteView.view",
-    "replicator.controllers.renderers:ObjectRenderer.render",
-    "replicator.controllers.notices.events:Events.plan",
+    "replicator.failover.controllers.inventory:Inventory.read",
+    "replicator.failover.controllers.own_slices:OwnSlices.update",
+    "replicator.failover.routing.decide:_route",
+    "replicator.failover.controllers.remote_view:RemoteView.view",
+    "replicator.failover.controllers.renderers:ObjectRenderer.render",
+    "replicator.failover.controllers.notices.events:Events.plan",
 ]
 PROBING = [
-    "replicator.probing.table:Table.add",
-    "replicator.probing.publication:listeners_of",
-    "replicator.probing.table:Table.accepted",
-    "replicator.probing.verdicts:VerdictUpdate._judge",
-    "replicator.probing.schedule:Schedule._send",
+    "replicator.failover.probing.table:Table.add",
+    "replicator.failover.probing.publication:listeners_of",
+    "replicator.failover.probing.table:Table.accepted",
+    "replicator.failover.probing.verdicts:VerdictUpdate._judge",
+    "replicator.failover.probing.schedule:Schedule._send",
 ]
 CLOSING = [
-    "replicator.connections.backends:decide",
-    "replicator.node_agent.orders:encode_fitting",
-    "replicator.connections.tally:Tally.include",
+    "replicator.dataplane.connections.backends:decide",
+    "replicator.dataplane.node_agent.orders:encode_fitting",
+    "replicator.dataplane.connections.tally:Tally.include",
 ]
 CHECKPOINT = [
-    "replicator.checkpoint.document:encode",
-    "replicator.probing.prober:Prober.restore",
-    "replicator.probing.saved_state:_entries",
+    "replicator.failover.checkpoint.document:encode",
+    "replicator.failover.probing.prober:Prober.restore",
+    "replicator.failover.probing.saved_state:_entries",
 ]
 
 

@@ -3,8 +3,8 @@
 import pytest
 
 from clusters.runtime.defects import FatalError
-from replicator.controllers import exporter
 from replicator.errors import UnreachableError
+from replicator.failover.controllers import exporter
 from tests.integration.containment.injection import Bug
 from tests.integration.containment.scene import play
 from tests.integration.containment.stages import (
@@ -17,7 +17,10 @@ from tests.integration.containment.stages import (
 )
 
 pytestmark = pytest.mark.defects
-EXPORT, ROUTE = "replicator.origins.elements:elements_of", "replicator.routing.decide:_route"
+EXPORT, ROUTE = (
+    "replicator.gossip.origins.elements:elements_of",
+    "replicator.failover.routing.decide:_route",
+)
 
 
 @pytest.mark.slow
@@ -79,7 +82,7 @@ def test_a_leader_that_cannot_name_all_unreadable_services_publishes_nothing(
 @pytest.mark.parametrize(
     ("stage", "error", "expected"),
     [
-        ("replicator.origins.own_origin:OwnOrigin._stamp", ValueError, FatalError),
+        ("replicator.gossip.origins.own_origin:OwnOrigin._stamp", ValueError, FatalError),
         (ROUTE, MemoryError, MemoryError),
     ],
 )
@@ -125,7 +128,7 @@ def test_answers_that_lack_a_service_say_so_and_a_drain_moves_the_others(monkeyp
 
 
 def test_a_failing_query_of_a_peer_gets_an_error_and_keeps_its_link(monkeypatch, tmp_path):
-    bug = Bug(monkeypatch, "replicator.agent.views.explain:Explanations.explain")
+    bug = Bug(monkeypatch, "replicator.reports.views.explain:Explanations.explain")
 
     async def story(scene):
         sessions, bug.active = scene.world.agents["east"].agent.replica.sessions, True
@@ -138,7 +141,7 @@ def test_a_failing_query_of_a_peer_gets_an_error_and_keeps_its_link(monkeypatch,
 
 
 def test_a_node_agent_closes_the_connections_of_other_services(monkeypatch, tmp_path):
-    bug = Bug(monkeypatch, "replicator.node_agent.closer:_names", "pay")
+    bug = Bug(monkeypatch, "replicator.dataplane.node_agent.closer:_names", "pay")
 
     async def story(scene):
         bug.active = True
@@ -152,7 +155,7 @@ def test_a_node_agent_closes_the_connections_of_other_services(monkeypatch, tmp_
 
 
 def test_a_bug_in_all_probing_keeps_the_verdict_on_a_dark_region(monkeypatch, tmp_path):
-    bug = Bug(monkeypatch, "replicator.probing.schedule:Schedule.take")
+    bug = Bug(monkeypatch, "replicator.failover.probing.schedule:Schedule.take")
 
     async def story(scene):
         scene.begin(scene.act.drop(scene.west, "all", "1000"))

@@ -16,26 +16,26 @@ from tests.integration.containment.stages import (
 pytestmark = pytest.mark.defects
 
 VIEWS = [
-    "replicator.agent.views.service_facts:FactReader.read",
-    "replicator.agent.views.drains:DrainViews._row",
-    "replicator.controllers.router:Router.route",
+    "replicator.reports.views.service_facts:FactReader.read",
+    "replicator.reports.views.drains:DrainViews._row",
+    "replicator.failover.controllers.router:Router.route",
 ]
 TASKS = [
-    "replicator.connections.census:Census.step",
-    "replicator.connections.survey:Survey.run",
-    "replicator.controllers.notices.events:Events.due",
+    "replicator.dataplane.connections.census:Census.step",
+    "replicator.dataplane.connections.survey:Survey.run",
+    "replicator.failover.controllers.notices.events:Events.due",
     "replicator.agent.mtu_tests:MtuTests.run",
-    "replicator.agent.views.ignored_inputs:IgnoredInputs.problems",
+    "replicator.reports.views.ignored_inputs:IgnoredInputs.problems",
     "replicator.agent.failover:Failover._measure_links",
     "replicator.agent.failover_log:FailoverLog.review",
     "replicator.agent.route_log:RouteLog.review",
-    "replicator.companions.controller:Companions.review",
-    "replicator.checkpoint.document:decode",
-    "replicator.checkpoint.document:encode",
-    "replicator.transport.tls:LiveTls.run",
+    "replicator.dataplane.companions.controller:Companions.review",
+    "replicator.failover.checkpoint.document:decode",
+    "replicator.failover.checkpoint.document:encode",
+    "replicator.gossip.transport.tls:LiveTls.run",
     "replicator.agent.expiry_notices:ExpiryNotices._announce",
-    "replicator.agent.views.traces:traces",
-    "replicator.agent.views.routing_report:RoutingReport._groups",
+    "replicator.reports.views.traces:traces",
+    "replicator.reports.views.routing_report:RoutingReport._groups",
 ]
 
 

@@ -15,10 +15,10 @@ from unittest.mock import patch
 from structlog.testing import capture_logs
 
 from clusters.runtime.file_watch import Moves
-from replicator.api.address import parse_address
-from replicator.api.discovery import DiscoveryServer
+from replicator.address import parse_address
 from replicator.cli.main import root, run_app
-from replicator.origins.decisions import Decision, Subject, outdoing
+from replicator.gossip.origins.decisions import Decision, Subject, outdoing
+from replicator.reports.api.discovery import DiscoveryServer
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import VirtualLoop
 from tests.integration.inspection.model import CLUSTERS, SERVICES

@@ -7,9 +7,9 @@ from random import Random
 
 import yaml
 
-from replicator.agent.surroundings import Surroundings
-from replicator.api.queries import Queries
-from replicator.origins.decisions import Decision, Subject
+from replicator.daemon.surroundings import Surroundings
+from replicator.gossip.origins.decisions import Decision, Subject
+from replicator.reports.api.queries import Queries
 from testbed.virtual.object_store import ObjectStore
 from testbed.world.api_server import ApiServer
 from testbed.world.loop import LoopClock

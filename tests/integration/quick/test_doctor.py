@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from replicator.diagnosis.findings import assess
+from replicator.reports.diagnosis.findings import assess
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults

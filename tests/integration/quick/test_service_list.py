@@ -2,8 +2,8 @@
 
 import pytest
 
-from replicator.agent.views import route_history
-from replicator.api.queries import Queries
+from replicator.reports.api.queries import Queries
+from replicator.reports.views import route_history
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import on_api_servers
 

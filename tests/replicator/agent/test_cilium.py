@@ -9,10 +9,10 @@ from pydantic import ValidationError
 
 from clusters.errors import ClusterUnavailableError
 from replicator.agent.cilium import CiliumCheck
-from replicator.agent.views.explain_routes import ServiceRoutes
-from replicator.agent.views.routing_report import RoutingReport
 from replicator.config.settings import Target
-from replicator.diagnosis.findings import assess, notices_of
+from replicator.reports.diagnosis.findings import assess, notices_of
+from replicator.reports.views.explain_routes import ServiceRoutes
+from replicator.reports.views.routing_report import RoutingReport
 from tests.clusters.makers import CART
 from tests.support.routing_harness import RoutingHarness
 

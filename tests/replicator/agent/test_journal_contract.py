@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from crdt import Entry
 from replicator.agent.storage.journal import Journal, OwnState, RemoteState, StoredBatch
 from replicator.errors import JournalError
-from replicator.replication.effects import Store
+from replicator.gossip.replication.effects import Store
 from tests.support.memory_journal import Disk, MemoryJournal
 
 ADD, REMOVE = 0, 1

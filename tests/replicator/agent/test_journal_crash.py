@@ -13,7 +13,7 @@ _WRITER = """
 import asyncio, sys
 from pathlib import Path
 from replicator.agent.storage.journal import Journal, StoredBatch
-from replicator.replication.effects import Store
+from replicator.gossip.replication.effects import Store
 
 SIZE = 20
 

@@ -16,7 +16,7 @@ import pytest
 from replicator.agent.storage.database import explain
 from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.errors import JournalError
-from replicator.replication.effects import Store
+from replicator.gossip.replication.effects import Store
 
 NOBODY = 65_534
 

@@ -15,14 +15,14 @@ from clusters.lease.election import Elector
 from clusters.lease.steps import REFUSED, Answer
 from clusters.lease.store import Contact, LeaseClaim, LeaseRecord
 from clusters.model import ChangeOp, SliceChange
+from replicator.address import TcpAddress
 from replicator.agent.leader.check import ask_leader, own_contact
 from replicator.agent.leader.election import Leadership
 from replicator.agent.leader.fence import FencedStore, fenced_write
 from replicator.agent.leader.labels import Roles
-from replicator.agent.views.standby import StandByViews
-from replicator.api.address import TcpAddress
-from replicator.api.listeners import HealthServer
 from replicator.config import parse_config
+from replicator.reports.api.listeners import HealthServer
+from replicator.reports.views.standby import StandByViews
 from testbed.virtual.memory_lease import MemoryLease
 from tests.support.certificates import authority
 from tests.support.clock import FakeClock

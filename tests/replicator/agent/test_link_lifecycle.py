@@ -9,8 +9,8 @@ from structlog.typing import EventDict
 
 from replicator.agent.links import MOST_TOLD
 from replicator.config import Peer
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.base import Refusal
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.base import Refusal
 from testbed.virtual.memory_transport import MemoryListener, MemoryNetwork
 from tests.support.clock import FakeClock
 from tests.support.linked_replica import LinkedReplica

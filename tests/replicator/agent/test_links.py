@@ -17,14 +17,14 @@ from replicator.agent.storage.journal import Journal
 from replicator.agent.storage.recorder import Recorder
 from replicator.config import Peer
 from replicator.errors import ProtocolError, TransportError
-from replicator.origins.own_origin import OwnOrigin
-from replicator.protocol import messages as m
-from replicator.protocol.identity import PeerIdentity
-from replicator.replication.clocks import Exchange
-from replicator.replication.effects import Effect, Wake
-from replicator.replication.replica import Replica
-from replicator.replication.session import Self
-from replicator.transport.base import Link, LinkClosed
+from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.replication.clocks import Exchange
+from replicator.gossip.replication.effects import Effect, Wake
+from replicator.gossip.replication.replica import Replica
+from replicator.gossip.replication.session import Self
+from replicator.gossip.transport.base import Link, LinkClosed
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.support.clock import FakeClock
 from tests.support.overlay import small_mesh  # noqa: F401

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 from replicator.agent.mtu_tests import MtuTests
 from replicator.config import Peer
-from replicator.probing.prober import Scope
-from replicator.transport.dialer import TlsDialer
-from replicator.transport.segments import Exchange
+from replicator.failover.probing.prober import Scope
+from replicator.gossip.transport.dialer import TlsDialer
+from replicator.gossip.transport.segments import Exchange
 from testbed.virtual.virtual_loop import VirtualClock, in_virtual_time
 
 

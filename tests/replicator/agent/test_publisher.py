@@ -8,13 +8,13 @@ import pytest
 from crdt import Change, OriginSet, StampClock
 from replicator.agent.publisher import Publisher
 from replicator.errors import JournalError
-from replicator.origins.elements import ClusterInfo, cluster_element
-from replicator.origins.own_origin import OwnOrigin
-from replicator.protocol import messages as m
-from replicator.replication.loop import Loop
-from replicator.replication.replica import Replica
-from replicator.replication.session import Self
-from replicator.replication.startup import Start
+from replicator.gossip.origins.elements import ClusterInfo, cluster_element
+from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.replication.loop import Loop
+from replicator.gossip.replication.replica import Replica
+from replicator.gossip.replication.session import Self
+from replicator.gossip.replication.startup import Start
 from testbed.signers import FakeSigner, FakeVerifier
 from tests.support.clock import FakeClock
 from tests.support.fake_host import FakeHost

@@ -8,10 +8,10 @@ import pytest
 from crdt import Entry, Origin, OriginSet
 from replicator.agent.storage.recorder import GATHER_SECONDS, Recorder
 from replicator.errors import JournalError
-from replicator.origins.remote_origin import ChunkOutcome, RemoteOrigin
-from replicator.protocol import messages as m
-from replicator.protocol.codec import decode_head, encode_head, encode_record
-from replicator.replication.effects import Drop, Store
+from replicator.gossip.origins.remote_origin import ChunkOutcome, RemoteOrigin
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import decode_head, encode_head, encode_record
+from replicator.gossip.replication.effects import Drop, Store
 from testbed.signers import FakeVerifier
 from tests.support.clock import FakeClock
 from tests.support.memory_journal import Disk, MemoryJournal

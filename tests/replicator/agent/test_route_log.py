@@ -9,8 +9,8 @@ from structlog.testing import capture_logs
 from clusters.model import ServiceKey
 from replicator.agent.log import LossyStream
 from replicator.agent.route_log import LINES_PER_TICK, RouteLog
-from replicator.routing import history as history_module
-from replicator.routing.model import Output
+from replicator.failover.routing import history as history_module
+from replicator.failover.routing.model import Output
 from tests.clusters.makers import CART
 from tests.support.routing_harness import RoutingHarness
 

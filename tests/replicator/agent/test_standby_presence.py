@@ -8,11 +8,11 @@ import pytest
 
 from clusters.addresses import AllowLists
 from replicator.agent.standby_probes.standby import ProbeResponder
-from replicator.diagnosis.findings import assess
-from replicator.probing.prober import Scope
-from replicator.probing.result import Result
-from replicator.protocol.signatures import der
-from replicator.transport.base import LinkClosed
+from replicator.failover.probing.prober import Scope
+from replicator.failover.probing.result import Result
+from replicator.gossip.protocol.signatures import der
+from replicator.gossip.transport.base import LinkClosed
+from replicator.reports.diagnosis.findings import assess
 from testbed.virtual.agent_harness import AgentHarness, manifest
 from testbed.virtual.virtual_loop import in_virtual_time
 

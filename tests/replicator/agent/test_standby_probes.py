@@ -20,14 +20,14 @@ from replicator.agent.standby_probes.connection import LeaderConnection
 from replicator.agent.standby_probes.leader import StandbyDial
 from replicator.agent.standby_probes.standby import ProbeResponder
 from replicator.errors import ReplicatorError
-from replicator.probing.dialer import RemoteDial, dial_tcp, thorough
-from replicator.probing.prober import Scope
-from replicator.probing.result import Result
-from replicator.transport.admission import own_headers
-from replicator.transport.base import STANDBY_PATH, LinkClosed
-from replicator.transport.certificate_authority import issue, issue_operator
-from replicator.transport.contexts import client_context
-from replicator.transport.dialer import TlsDialer
+from replicator.failover.probing.dialer import RemoteDial, dial_tcp, thorough
+from replicator.failover.probing.prober import Scope
+from replicator.failover.probing.result import Result
+from replicator.gossip.transport.admission import own_headers
+from replicator.gossip.transport.base import STANDBY_PATH, LinkClosed
+from replicator.gossip.transport.certificate_authority import issue, issue_operator
+from replicator.gossip.transport.contexts import client_context
+from replicator.gossip.transport.dialer import TlsDialer
 from testbed.waiting import eventually
 from tests.support import certificates
 from tests.support.certificates import now
@@ -143,7 +143,7 @@ async def test_the_leader_gets_the_result_of_the_standbys_real_connect(channel):
 @pytest.mark.parametrize("full", [False, True])
 async def test_the_standby_follows_its_handshake_setting(channel, monkeypatch, full):
     connect = AsyncMock(side_effect=TimeoutError)
-    monkeypatch.setattr("replicator.probing.dialer.connect", connect)
+    monkeypatch.setattr("replicator.failover.probing.dialer.connect", connect)
     channel.scope = Scope(full_handshake=full)
     await channel.connect(dial_tcp)
     await channel.dial(POD, 80, 1)
@@ -303,7 +303,7 @@ async def test_each_end_closes_the_link_when_the_other_certificate_has_expired(c
 
 
 async def test_a_standby_sends_no_probe_for_another_member_and_warns_once(channel, monkeypatch):
-    monkeypatch.setattr("replicator.transport.listener.admit_standby", lambda *_: None)
+    monkeypatch.setattr("replicator.gossip.transport.listener.admit_standby", lambda *_: None)
 
     async def ask(link):
         await link.send(request())

@@ -7,11 +7,11 @@ import pytest
 
 from clusters.errors import ClusterUnavailableError
 from crdt import ZERO
-from replicator.agent.build import Parts, unless
 from replicator.agent.storage.journal import Journal, RemoteState
 from replicator.agent.storage.restore import restore_remotes, uid_of
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.protocol.codec import encode_head, encode_record
+from replicator.daemon.build import Parts, unless
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.protocol.codec import encode_head, encode_record
 from tests.support.replica_mesh import ReplicaMesh
 from tests.support.scripted_peers import ScriptedOrigin
 

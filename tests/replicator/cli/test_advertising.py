@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from replicator.cli import join
-from replicator.console import address_ranges
-from replicator.console.cluster_checks import check_addresses
+from replicator.cli.console import address_ranges
+from replicator.cli.console.cluster_checks import check_addresses
 from replicator.errors import UnreachableError
 from tests.replicator.cli.command import run
 

@@ -7,7 +7,7 @@ import pytest
 from clusters.runtime.clock import SystemClock
 from replicator.cli import agent
 from replicator.errors import ConfigError
-from replicator.transport.overload.connection_limiter import affordable
+from replicator.gossip.transport.overload.connection_limiter import affordable
 
 
 def test_an_agent_that_starts_with_1024_descriptors_affords_1000_xds_streams(tmp_path, monkeypatch):

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from replicator.console import cluster_checks
+from replicator.cli.console import cluster_checks
 from replicator.errors import UnreachableError
 
 FILES = sorted((Path(__file__).parents[3] / "deploy/chart/files/crds").iterdir())

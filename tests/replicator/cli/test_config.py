@@ -7,7 +7,7 @@ import pytest
 import yaml
 from cryptography import x509
 
-from replicator.transport.pem import certificates_pem, key_pem
+from replicator.gossip.transport.pem import certificates_pem, key_pem
 from tests.replicator.cli.command import run
 from tests.support.certificates import authority, changed, new_key, pair, soon, write
 from tests.support.fake_views import FakeViews, ServedViews

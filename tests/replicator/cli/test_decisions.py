@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from replicator.api.client import AgentClient
 from replicator.errors import (
     CheckFailedError,
     InputError,
@@ -15,9 +14,14 @@ from replicator.errors import (
     RefusedError,
     ReplicatorError,
 )
-from replicator.origins.decisions import MEMBER, MOST_NUMBER, Setting, Subject
-from replicator.protocol.signatures import CertificateSigner, TrustStore, der
-from replicator.transport.certificate_authority import issue_operator, save_operator, save_pair
+from replicator.gossip.origins.decisions import MEMBER, MOST_NUMBER, Setting, Subject
+from replicator.gossip.protocol.signatures import CertificateSigner, TrustStore, der
+from replicator.gossip.transport.certificate_authority import (
+    issue_operator,
+    save_operator,
+    save_pair,
+)
+from replicator.reports.api.client import AgentClient
 from tests.replicator.cli.command import ask
 from tests.support.certificates import authority, now, pair
 from tests.support.decisions import decision, shown

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from replicator.formats.snapshot import decode_raw
-from tests.replicator.api.signed_snapshots import SignedClusterset
 from tests.replicator.cli.command import CommandResult, run
+from tests.replicator.reports.api.signed_snapshots import SignedClusterset
 
 Capture = pytest.CaptureFixture[str]
 

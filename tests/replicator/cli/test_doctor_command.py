@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from replicator.cli.doctor import Diagnosis, diagnosis_of, examine
-from replicator.diagnosis.findings import with_findings
 from replicator.errors import ReplicatorError, UnreachableError
+from replicator.reports.diagnosis.findings import with_findings
 from tests.replicator.cli.command import run
 from tests.replicator.cli.invalid_views import InvalidTundraViews
 from tests.support.fake_views import ServedViews, good_status, peer

@@ -4,8 +4,8 @@ from threading import Barrier
 
 import pytest
 
-from replicator.api.client import AgentClient
 from replicator.errors import UnreachableError
+from replicator.reports.api.client import AgentClient
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import cart_in_mesa
 

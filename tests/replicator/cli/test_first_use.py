@@ -6,7 +6,7 @@ import sys
 import pytest
 import yaml
 
-from replicator.console.output import emit, say, table
+from replicator.cli.console.output import emit, say, table
 from tests.replicator.cli.command import run
 from tests.support.fake_views import FakeViews, ServedViews, cluster, item, peer
 

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 import yaml
 
+from replicator.address import TcpAddress
 from replicator.agent.failover import ProbeSettings
-from replicator.api.address import TcpAddress
 from replicator.config import Config, Peer, load_config
-from replicator.protocol.identity import PeerIdentity
-from replicator.transport.certificate_check import check
+from replicator.gossip.protocol.identity import PeerIdentity
+from replicator.gossip.transport.certificate_check import check
 from tests.clusters.folder.watched_directory import unprivileged
 from tests.replicator.cli.command import CommandResult, run
 from tests.support.certificates import handshake

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from replicator.console.cluster_access import kubectl
+from replicator.cli.console.cluster_access import kubectl
 from replicator.errors import UnreachableError
 from replicator.lab.chaos.cluster import Cluster
 from testbed.waiting import eventually, wait_for

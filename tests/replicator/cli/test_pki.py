@@ -8,7 +8,7 @@ import pytest
 import yaml
 from cryptography import x509
 
-from replicator.transport.pem import certificates_pem, key_pem, load_certificates
+from replicator.gossip.transport.pem import certificates_pem, key_pem, load_certificates
 from tests.replicator.cli.command import run
 from tests.support.certificates import (
     authority,

@@ -6,9 +6,9 @@ from urllib.parse import parse_qs
 import pytest
 
 from replicator.cli import doctor
-from replicator.console import cluster_access, policy_check
+from replicator.cli.console import cluster_access, policy_check
 from replicator.errors import UnreachableError
-from replicator.transport.certificate_authority import issue_operator, save_pair
+from replicator.gossip.transport.certificate_authority import issue_operator, save_pair
 from testbed.policy_objects import block, namespace, pod, policy, to_namespace
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.virtual_loop import in_virtual_time

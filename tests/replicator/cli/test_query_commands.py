@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from replicator.origins.decisions import Subject
+from replicator.gossip.origins.decisions import Subject
 from tests.replicator.cli.command import ask, run
 from tests.support.decisions import decision, shown
 from tests.support.fake_views import ServedViews, change, cluster, item, peer

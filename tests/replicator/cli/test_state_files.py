@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from replicator.origins.decisions import FORGOTTEN, MEMBER, Subject
+from replicator.gossip.origins.decisions import FORGOTTEN, MEMBER, Subject
 from testbed.virtual.agent_harness import manifest
 from tests.compat.agents import FIXTURES
 from tests.compat.releases import RELEASES
-from tests.replicator.api.signed_snapshots import STAMP, SignedClusterset
 from tests.replicator.cli.command import run
+from tests.replicator.reports.api.signed_snapshots import STAMP, SignedClusterset
 from tests.support.decisions import decision
 
 FLEET = SignedClusterset()

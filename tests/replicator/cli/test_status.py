@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from replicator.api.address import UnixAddress
-from replicator.diagnosis.findings import with_findings
-from replicator.origins.decisions import Subject
+from replicator.address import UnixAddress
+from replicator.gossip.origins.decisions import Subject
+from replicator.reports.diagnosis.findings import with_findings
 from tests.replicator.cli.command import CommandResult, run
 from tests.support.decisions import decision, shown
 from tests.support.fake_views import (
@@ -111,7 +111,7 @@ def test_an_unreachable_agent_exits_3_with_empty_stdout(
 def test_no_agent_at_the_default_address_suggests_a_context(capsys, tmp_path, monkeypatch) -> None:
     address = f"unix:{tmp_path}/none"
     assert "--context" not in run(capsys, "status", "--agent", address).error
-    monkeypatch.setattr("replicator.api.client.DEFAULT_AGENT", address)
+    monkeypatch.setattr("replicator.reports.api.client.DEFAULT_AGENT", address)
     done = run(capsys, "status", "--agent", address)
     assert done.status == 3
     assert "for Kubernetes, run `replicator --context NAME COMMAND`" in done.error
@@ -374,6 +374,6 @@ def test_status_gives_the_cause_of_a_fault_that_the_previous_release_reports(
     problem = {"code": "journal_failing", "message": "the disk is full", "cure": "free space"}
     document["problems"] = [problem]
     document["findings"].append(problem | {"exit_status": 1, "about": None, "key": "disk"})
-    monkeypatch.setattr("replicator.api.client.AgentClient.status", lambda _: document)
+    monkeypatch.setattr("replicator.reports.api.client.AgentClient.status", lambda _: document)
     done = status(capsys, served)
     assert (done.status, done.err.count("the disk is full; free space")) == (1, 1)

@@ -3,9 +3,9 @@ import asyncio
 import pytest
 
 from clusters.runtime.clock import SystemClock
+from replicator.failover.probing.reachability import Result
 from replicator.lab.demo.network import Network, Pod, ProbeDialer
 from replicator.lab.demo.workload import proxied, slice_of
-from replicator.probing.reachability import Result
 
 EAST, WEST = "us-east-1", "us-west-2"
 

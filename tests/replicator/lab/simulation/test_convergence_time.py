@@ -4,11 +4,11 @@ from statistics import median
 
 import pytest
 
+from replicator.gossip.replication.session import BEAT_IDLE_SECONDS
 from replicator.lab.simulation.faults import perform
 from replicator.lab.simulation.plan import Shape, make_plan
 from replicator.lab.simulation.run import rested
 from replicator.lab.simulation.world import World
-from replicator.replication.session import BEAT_IDLE_SECONDS
 
 PERIOD = BEAT_IDLE_SECONDS
 """The anti-entropy period: each heartbeat advertises the sender's versions."""

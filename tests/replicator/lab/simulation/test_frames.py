@@ -6,10 +6,10 @@ import pytest
 
 from crdt import Head
 from replicator.errors import ProtocolError
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import decode, encode
 from replicator.lab.simulation.signers import KeyedSigner, KeyedVerifier
 from replicator.lab.simulation.versions import newer_frames
-from replicator.protocol import messages as m
-from replicator.protocol.codec import decode, encode
 
 R1 = "r1"
 

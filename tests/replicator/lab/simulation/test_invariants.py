@@ -6,6 +6,18 @@ from dataclasses import replace
 import pytest
 
 from crdt import ZERO, Change, Origin, Version, pack
+from replicator.gossip.origins.decisions import (
+    ADMITTED,
+    DRAIN,
+    FORGOTTEN,
+    MEMBER,
+    Decision,
+    Subject,
+)
+from replicator.gossip.origins.own_origin import OwnBatch
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import encode
+from replicator.gossip.replication.effects import Changed
 from replicator.lab.simulation.disk import Disk
 from replicator.lab.simulation.faults import decide
 from replicator.lab.simulation.invariants import Violation
@@ -14,11 +26,6 @@ from replicator.lab.simulation.plan import READY_BIT, Plan, Step
 from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.run import rested, run
 from replicator.lab.simulation.world import World
-from replicator.origins.decisions import ADMITTED, DRAIN, FORGOTTEN, MEMBER, Decision, Subject
-from replicator.origins.own_origin import OwnBatch
-from replicator.protocol import messages as m
-from replicator.protocol.codec import encode
-from replicator.replication.effects import Changed
 
 R1, R2 = "r1", "r2"
 GONE = Version(9, 9)

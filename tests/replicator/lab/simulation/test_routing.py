@@ -8,20 +8,20 @@ from math import inf
 import pytest
 
 from clusters.model import ChangeOp, SliceChange
-from replicator.checkpoint import document
-from replicator.controllers import renderers
-from replicator.controllers.probe_source import ProbeSource
-from replicator.controllers.remote_view import RemoteView
-from replicator.controllers.route_inputs import RouteInputs
-from replicator.controllers.router import Router
 from replicator.errors import InputError
+from replicator.failover.checkpoint import document
+from replicator.failover.controllers import renderers
+from replicator.failover.controllers.probe_source import ProbeSource
+from replicator.failover.controllers.remote_view import RemoteView
+from replicator.failover.controllers.route_inputs import RouteInputs
+from replicator.failover.controllers.router import Router
+from replicator.failover.probing import outage, recovery
+from replicator.failover.probing import reachability as monitor
+from replicator.failover.routing import evaluation
+from replicator.failover.routing.model import Output, Reason
+from replicator.failover.routing.ranks import Rank, Ranking
 from replicator.lab.simulation.plan import READY_BIT, Outage, Plan, Routing, Step, load, make_plan
 from replicator.lab.simulation.run import run
-from replicator.probing import outage, recovery
-from replicator.probing import reachability as monitor
-from replicator.routing import evaluation
-from replicator.routing.model import Output, Reason
-from replicator.routing.ranks import Rank, Ranking
 from tests.replicator.lab.simulation.shapes import shape_of
 
 pytestmark = pytest.mark.extended

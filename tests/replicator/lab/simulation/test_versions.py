@@ -4,15 +4,15 @@ from collections import Counter
 
 import pytest
 
+from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.origins.schema import unpack
+from replicator.gossip.replication.session import Self
 from replicator.lab.simulation.faults import turn
 from replicator.lab.simulation.invariants import Violation
 from replicator.lab.simulation.plan import READY_BIT, Plan, Shape, Step, make_plan
 from replicator.lab.simulation.run import Cut, command_of, rested, run, shrunk
 from replicator.lab.simulation.versions import UNKNOWN_KIND, Release, me_of
 from replicator.lab.simulation.world import World
-from replicator.origins.own_origin import OwnOrigin
-from replicator.origins.schema import unpack
-from replicator.replication.session import Self
 
 NAMES = ("r1", "r2", "r3")
 

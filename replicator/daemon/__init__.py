@@ -1,0 +1,1 @@
+"""Assembles an agent, and runs it as a standby and then as the leader."""

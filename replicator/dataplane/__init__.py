@@ -1,0 +1,1 @@
+"""The data path beyond EndpointSlices: node ports, open connections, xDS and MTU tests."""

@@ -1,0 +1,1 @@
+"""Probes pods, chooses the endpoints of each service, and writes them."""

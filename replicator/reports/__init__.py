@@ -1,0 +1,1 @@
+"""Says what an agent knows: its views, the HTTP API and diagnosis."""

@@ -1,0 +1,256 @@
+"""Reports the clusters, zones, nodes and services that fail an agent's probes."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from clusters.runtime.problem import Code
+from replicator.failover.routing.reasons import NEVER_WORKED
+from replicator.reports.diagnosis.codes import RETURNS, rule_of
+from replicator.reports.diagnosis.family_findings import of_family
+from replicator.reports.diagnosis.finding import (
+    CHECK_FAILED,
+    Facts,
+    Finding,
+    Harm,
+    Sample,
+    Symptom,
+    named,
+)
+from replicator.units import moment
+
+if TYPE_CHECKING:
+    from replicator.formats.routing import (
+        FailingServices,
+        PacketLoss,
+        PathRow,
+        RoutingStatus,
+        ServiceSample,
+        UnreachableNodes,
+        UnreachableZone,
+    )
+
+
+NODE_PORT_HINT = (
+    "with node ports, check the firewall, masquerading, and that kube-proxy's nodePortAddresses "
+    "covers the advertised addresses"
+)
+_SERVICE_FAULTS: dict[str, tuple[Code, str]] = {
+    "unreachable": ("service_unreachable", "the service no longer accepts probes in {}"),
+    "port_unreachable": ("service_port_unreachable", "a port no longer accepts probes in {}"),
+    "endpoint_unreachable": ("service_endpoint_unreachable", "some endpoints fail probes in {}"),
+    "unverified": ("service_unverified", "the service has never accepted a probe in {}"),
+}
+"""The code and the description, by the state of a group of services."""
+
+
+def refusal_cure(where: str) -> str:
+    """Return the next step for refused connections. ``where`` is a place, such as "in west"."""
+    return f"check that the servers {where} listen, and that no firewall rejects connections"
+
+
+def _of_zone(cluster: str, row: UnreachableZone) -> Finding:
+    subject = f"cluster {cluster}: zone {row['zone']} unreachable"
+    message = f"{subject} since {moment(int(row['since']))}: "
+    message += "its pods failed probes while another zone accepted them"
+    cure = f"{rule_of('zone_unreachable').step}; {RETURNS}"
+    if refused := row["refused"]:
+        cure = f"{refusal_cure('in that zone')}; {RETURNS}"
+    if row.get("withheld"):
+        message += f"; clients in {cluster} still use it, because the leader itself may be cut "
+        message += "off, or because another local zone is already set aside"
+        cure = "check that zone's nodes, and the network of the leader's node"
+        subject += " and in use"
+    harm = Harm.AT_RISK if row.get("withheld") else Harm.NONE
+    facts = Facts(cluster, int(row["since"]), harm=harm, zones=Sample(1, (str(row["zone"]),)))
+    facts = facts._replace(refused=refused)
+    return Symptom("zone_unreachable", message, cure, about=cluster, key=subject, facts=facts)
+
+
+def _of_nodes(cluster: str, row: UnreachableNodes) -> Finding:
+    nodes = Sample.of(row)
+    noun, its = ("node", "its") if nodes.size == 1 else ("nodes", "their")
+    subject = f"cluster {cluster}: {noun} {nodes.listed()} unreachable"
+    message = f"{subject} since {moment(int(row['since']))}: "
+    message += f"{its} pods fail probes while other nodes accept them"
+    if row["services"]["count"]:
+        message += f" ({named(row['services'])})"
+    cure = f"check the {noun}, and the routes and firewalls to {its} pods; {RETURNS}"
+    if refused := row["refused"]:
+        cure = f"{refusal_cure(f'on the {noun}')}; {RETURNS}"
+    if row.get("withheld"):
+        message += f"; clients in {cluster} still use those pods, because the leader itself may "
+        message += "be cut off"
+        cure = f"check the {noun}, and the network of the leader's node"
+        subject += " and in use"
+    facts = Facts(
+        cluster,
+        int(row["since"]),
+        harm=Harm.AT_RISK if row.get("withheld") else Harm.NONE,
+        services=Sample.of(row["services"]),
+        zones=Sample.of(row["zones"]),
+        nodes=nodes,
+        refused=refused,
+    )
+    return Symptom("node_unreachable", message, cure, about=cluster, key=subject, facts=facts)
+
+
+def of_services(cluster: str, row: FailingServices) -> Finding:
+    """Report services whose pods in ``cluster`` fail the agent's connection probes.
+
+    The finding is a fault if the pods accepted probes before and clients need them, else a warning.
+    """
+    code, fault = _SERVICE_FAULTS.get(row["state"], _SERVICE_FAULTS["unreachable"])
+    subject = f"{named(row['services'])}: {fault.format(cluster)}"
+    endpoints = named(row["endpoints"]) if "endpoints" in row else ""
+    parts = endpoints or ", ".join(row["ports"])
+    where = f" ({parts})" if parts else ""
+    since = f" (since {moment(int(row['since']))})" if row["since"] else ""
+    contrast = (
+        "other endpoints accept them" if endpoints else "that cluster is not known to be down"
+    )
+    message = f"{subject}{where}{since}, although {contrast}"
+    harm = Harm.NONE
+    if not row["in_use"]:
+        message += f"; a failover to {cluster} may fail"
+    elif code == "service_unverified":
+        message += "; it has no automatic failover of its own"
+    elif not row["set_aside"]:
+        message += "; clients are still sent there, so requests may be failing"
+        harm = Harm.AT_RISK
+    pods = "the pods at those addresses" if endpoints else f"its pods in {cluster}"
+    cure = (
+        f"check that {pods} listen, and the firewalls and network policies on the "
+        "way; if a policy blocks only the agent, allow the agent, or annotate the Service with "
+        'replicator.dev/probe: "false"'
+    )
+    status = CHECK_FAILED if row["in_use"] and code != "service_unverified" else 0
+    ports = Sample(len(row["ports"]), tuple(map(str, row["ports"])))
+    facts = Facts(
+        cluster,
+        int(row["since"] or 0),
+        harm=harm,
+        services=Sample.of(row["services"]),
+        zones=Sample.of(row["zones"]),
+        nodes=Sample.of(row["nodes"]),
+        parts=Sample.of(row["endpoints"]) if endpoints else ports,
+        refused=row["refused"],
+    )
+    return Symptom(code, message, cure, status, key=f"{subject} {status}", facts=facts)
+
+
+def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None = None) -> Finding:
+    """Report packet loss to a cluster. ``serves`` are the services whose clients still go there."""
+    subject = f"cluster {cluster}: packet loss"
+    whose = f"of {named(loss['only'])} " if loss["only"]["count"] else ""
+    message = f"{subject} since {moment(int(loss['since']))}: about {loss['percent']}% of the "
+    message += f"probes {whose}time out, at endpoints that answer at other times; "
+    cure = f"check the links to {cluster}, and the load and conntrack tables of the nodes; "
+    cure += "the loss may be at either end of the path"
+    kept = Sample.of(loss["kept"])
+    crowded = Sample.of(loss["crowded"])
+    if (overloaded := Sample.of(loss["overloaded"])).size:
+        message += f"traffic stays, because the other pods of {overloaded.listed()} time out too, "
+        message += "or did in the last two minutes, which suggests overload"
+        cure = "add pods to those services, or reduce their load; if the timeouts remain, "
+        cure += f"check the links to {cluster}"
+    elif kept.size:
+        message += f"it stays in use for {kept.listed()}, because the other clusters have too "
+        message += "few endpoints that answer reliably" if crowded.size else "few endpoints"
+    elif loss["set_aside"]:
+        message += "new connections avoid it"
+        cure += f"; {RETURNS}"
+    else:
+        message += "traffic moves only from 30%"
+    only = Sample.of(loss["only"])
+    facts = Facts(cluster, int(loss["since"]), parts=only, percent=int(loss["percent"]))
+    if overloaded.size:
+        facts = facts._replace(harm=Harm.AT_RISK, services=overloaded, overloaded=True)
+    elif kept.size:
+        facts = facts._replace(
+            harm=Harm.AT_RISK, services=kept, kept=True, crowded=bool(crowded.size)
+        )
+    elif not loss["set_aside"] and (served := Sample.of(serves)).size:
+        facts = facts._replace(harm=Harm.AT_RISK, services=only if only.size else served)
+    return Symptom("packet_loss", message, cure, key=subject, facts=facts)
+
+
+def _of_blocked_path(path: PathRow, *, kubernetes: bool) -> Finding:
+    """Report a remote cluster in which no pod has ever accepted a probe from this agent.
+
+    A NetworkPolicy that blocks only the agent looks the same as a missing route, so the finding is
+    a fault only while some clients have nowhere else to go.
+    """
+    name = path["cluster"]
+    at_risk = path["at_risk"]
+    cure = f"if clients cannot reach {name} either, add routes"
+    if path["refused"]:
+        cure = refusal_cure(f"in {name}")
+    elif kubernetes:
+        cure += " or set source.advertise to nodes there, which headless Services cannot use"
+    if kubernetes:
+        cure += f" ({NODE_PORT_HINT})"
+    cure += f"; if only the agent is blocked, allow it or list {name} in probes.exclude"
+    if path["never_worked"]:
+        cure += f"; {name} is {NEVER_WORKED}"
+    elif path["unanswered"]:
+        cure += f"; under affinity local, {name} comes last unless a failover list names it"
+    facts = Facts(name)
+    if (served := Sample.of(path["serves"])).size:
+        facts = Facts(name, harm=Harm.AT_RISK, services=served)
+    if at_risk and at_risk["count"]:
+        message = f"{named(at_risk)}: clients depend on {name}, but none of its endpoints has "
+        message += "accepted a probe, so requests may be failing"
+        return Symptom("traffic_to_unverified_cluster", message, cure, key=message, facts=facts)
+    message = f"automatic failover is off for {name}: {path['detail']}"
+    if served.size:
+        message += f"; it gets traffic of {named(path['serves'])}, which may be failing"
+    if not path["never_worked"]:
+        cure += "; until a probe succeeds, an outage there moves no traffic"
+    return Symptom("path_unverified", message, cure, key=name, facts=facts)
+
+
+def _of_unreachable_path(path: PathRow, *, kubernetes: bool) -> Finding:
+    name = path["cluster"]
+    since = f" since {moment(int(path['since']))}" if path["since"] else ""
+    message = f"cluster {name}: pods unreachable{since}: {path['detail']}"
+    cure = rule_of("cluster_unreachable").step.format(name)
+    if path["recovering"]:
+        cure = "no action is needed; repeated outages lengthen this delay"
+    elif path["cause"] == "refused":
+        cure = refusal_cure(f"in {name}") + (f"; {NODE_PORT_HINT}" if kubernetes else "")
+    facts = Facts(name, int(path["since"] or 0), detail=str(path["detail"]))
+    reason = path["cause"]
+    facts = facts._replace(recovering=bool(path["recovering"]), refused=reason == "refused")
+    return Symptom("cluster_unreachable", message, cure, about=name, reason=reason, facts=facts)
+
+
+def _of_unprobed(cluster: str, services: Sample) -> Finding:
+    message = f"{services.listed()}: clients stay on {cluster}, where they cannot be probed "
+    message += "and everything that can be probed fails, so requests may be failing"
+    cure = f"check whether {cluster} is down; `replicator impact {cluster}` shows the alternatives"
+    facts = Facts(cluster, harm=Harm.AT_RISK, services=services)
+    return Symptom("traffic_to_suspect_cluster", message, cure, key=message, facts=facts)
+
+
+def of_path(path: PathRow, *, kubernetes: bool) -> Iterator[Finding]:
+    """Report what probes found in a remote cluster: outages, packet loss and blocked pods."""
+    if path["state"] == "unreachable":
+        yield _of_unreachable_path(path, kubernetes=kubernetes)
+    elif path["blocked"]:
+        yield _of_blocked_path(path, kubernetes=kubernetes)
+    if loss := path["packet_loss"]:
+        yield of_packet_loss(path["cluster"], loss, path["serves"])
+    if (unprobed := Sample.of(path["unprobed"])).size:
+        yield _of_unprobed(path["cluster"], unprobed)
+    if nodes := path["unreachable_nodes"]:
+        yield _of_nodes(path["cluster"], nodes)
+    yield from (_of_zone(path["cluster"], row) for row in path.get("unreachable_zones") or [])
+    yield from (of_services(path["cluster"], row) for row in path["failing_services"])
+    yield from (of_family(path["cluster"], row) for row in path.get("unverified_families") or [])
+
+
+def of_local_cluster(routing: RoutingStatus) -> Iterator[Finding]:
+    """Report the unreachable zones, nodes and endpoints of the agent's own cluster."""
+    yield from (_of_zone(row["cluster"], row) for row in routing.get("local_zones") or [])
+    yield from (_of_nodes(row["cluster"], row) for row in routing.get("local_nodes") or [])
+    yield from (of_services(row["cluster"], row) for row in routing.get("local_endpoints") or [])

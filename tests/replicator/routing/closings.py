@@ -1,9 +1,0 @@
-"""Routes a service and decides its closings."""
-
-from replicator.routing.closing import usable_backends, verdicts
-from replicator.routing.decide import route
-
-
-def decide(case):
-    result = route(case)
-    return verdicts(case, result, usable_backends(case, result))
