@@ -1,7 +1,7 @@
 """Measures how often the CRDT test kit finds each planted bug, and what a check costs.
 
-``python -m bench.kit`` prints the tables of docs/crdt-kit/detection.md. The cost is the CPU time of
-a default check of a correct type.
+``python -m bench.kit`` prints both as tables. The cost is the CPU time of a default check of a
+correct type.
 
 A violation of batch counts for the state machine too. The three common mistakes that it misses
 break the law pure or round trip, which it does not check. The client-server bugs were written

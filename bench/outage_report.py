@@ -195,5 +195,6 @@ def plot(runs: Runs) -> str:
     series = {
         SCENARIOS[name].title: _means(point for run in runs[name] for point in run["success"])
         for name in _PLOTTED
+        if name in runs
     }
     return plots.percentages("Successful new connections; the fault begins at 0 s", series)

@@ -14,8 +14,8 @@ from .results import RECORDED, Results
 DOCS = Path(__file__).parents[1] / "docs" / "results"
 _TABLE = re.compile(r"(<!-- table: (\S+) -->).*?(<!-- end -->)", re.DOTALL)
 _DIAGNOSTIC = {
-    *("floor-cpu", "interfaces", "kubernetes", "nodeports"),
-    *("stress", "stress-memory", "sustained", "xds"),
+    *("floor-cpu", "interfaces", "kubernetes", "large-faults", "nodeports"),
+    *("rollout", "stress", "stress-memory", "sustained", "xds"),
 }
 """Tables on which no page relies. Their benchmark prints them, but the manual omits them."""
 _DIAGNOSTIC_ROWS = re.compile(

@@ -1,6 +1,6 @@
 """Leader election while the API server fails or ignores a share of all requests.
 
-``python -m tests.clusters.lease.degraded_api`` prints the figures of the manual.
+``python -m tests.clusters.lease.degraded_api`` prints the takeover times.
 """
 
 import statistics
