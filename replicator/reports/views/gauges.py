@@ -84,8 +84,11 @@ class Gauges(View):
         self._removed = forgotten
         yield
 
+    def service_states(self) -> ServiceStates:
+        return ServiceStates(self.facts(), self._memory)
+
     def _services(self) -> Iterator[None]:
-        states = ServiceStates(self.facts(), self._memory)
+        states = self.service_states()
         gauge = self.metrics.service_state
         me = self.replica.me
         yield from states.examine()

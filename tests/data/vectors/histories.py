@@ -4,14 +4,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from cryptography import x509
-from replicator.origins.remote_origin import RemoteOrigin
-from replicator.protocol import messages as m
-from replicator.protocol.codec import encode
-from replicator.protocol.signatures import TrustStore
 
 from crdt import Base, Entry, Head, OriginSet, Version, pack
 from crdt.entries import ADD, NIL, REMOVE
 from replicator.errors import ProtocolError
+from replicator.gossip.origins.remote_origin import RemoteOrigin
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import encode
+from replicator.gossip.protocol.signatures import TrustStore
 from tests.data.vectors.keys import CLUSTERSET, FJORD, ROOT
 from tests.data.vectors.notation import Json
 from tests.data.vectors.wire import AT

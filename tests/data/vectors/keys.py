@@ -10,10 +10,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.x509.oid import NameOID
-from replicator.protocol.messages import Record
-from replicator.protocol.signatures import der, key_id_of
 
 from crdt import Head
+from replicator.gossip.protocol.messages import Record
+from replicator.gossip.protocol.signatures import der, key_id_of
 
 CLUSTERSET = "vectors"
 START, END = datetime(2026, 1, 1, tzinfo=UTC), datetime(2036, 1, 1, tzinfo=UTC)

@@ -2,9 +2,8 @@
 
 from itertools import count
 
-from replicator.protocol.codec import FRAME_LIMIT
-
 from crdt import pack
+from replicator.gossip.protocol.codec import FRAME_LIMIT
 from tests.data.vectors.keys import FJORD
 from tests.data.vectors.notation import Json, bytes_case
 from tests.data.vectors.wire import AT, HEADS, MESSAGES, fields_of, items_of

@@ -3,11 +3,10 @@
 from dataclasses import replace
 from hashlib import blake2b
 
-from replicator.protocol import messages as m
-from replicator.protocol.codec import encode, encode_head
-from replicator.replication.clocks import exchange
-
 from crdt import Base, Head, Version, pack
+from replicator.gossip.protocol import messages as m
+from replicator.gossip.protocol.codec import encode, encode_head
+from replicator.gossip.replication.clocks import exchange
 from tests.data.vectors.keys import (
     CLUSTERSET,
     FJORD,
