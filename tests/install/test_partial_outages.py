@@ -35,7 +35,7 @@ def test_only_a_blocked_service_and_only_a_dead_pod_lose_their_traffic_among_twe
                 solo.settles(without_north)
                 assert solo.failures(start), "the fault did not affect the client"
                 with solo.stays(without_north):
-                    diagnosed(east, "outage/solo: the service no longer accepts probes in north")
+                    diagnosed(east, "cluster north: outage/solo no longer accepts probes")
             with solo.lossless():
                 solo.settles(everywhere, within=RECOVERY)
         only_the_dead_pod_loses_its_traffic(deployed, traffic)

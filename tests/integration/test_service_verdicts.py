@@ -66,7 +66,7 @@ async def test_dead_pod_is_turned_off_and_named_until_it_answers(tmp_path, capsy
         probe(agents, "10.41.0.2")
         await asyncio.sleep(12)
         assert ready(agents) == before - {"10.41.0.2"}
-        cause = "shop/pay: some endpoints fail probes in mesa (10.41.0.2)"
+        cause = "cluster mesa: some endpoints of shop/pay fail probes (10.41.0.2)"
         doctor = await run_cli(agents, capsys, "doctor")
         assert doctor.status == 1
         assert "cluster mesa: some endpoints of shop/pay fail probes (10.41.0.2)" in doctor.out

@@ -1,8 +1,12 @@
-"""Reports the clusters, zones, nodes and services that fail an agent's probes."""
+"""Reports the clusters, zones, nodes and services that fail an agent's probes.
+
+``wording`` uses the same phrases for a fault that several agents report.
+"""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from clusters.policy import PROBE
 from clusters.runtime.problem import Code
 from replicator.failover.routing.reasons import NEVER_WORKED
 from replicator.reports.diagnosis.codes import RETURNS, rule_of
@@ -34,13 +38,60 @@ NODE_PORT_HINT = (
     "with node ports, check the firewall, masquerading, and that kube-proxy's nodePortAddresses "
     "covers the advertised addresses"
 )
-_SERVICE_FAULTS: dict[str, tuple[Code, str]] = {
-    "unreachable": ("service_unreachable", "the service no longer accepts probes in {}"),
-    "port_unreachable": ("service_port_unreachable", "a port no longer accepts probes in {}"),
-    "endpoint_unreachable": ("service_endpoint_unreachable", "some endpoints fail probes in {}"),
-    "unverified": ("service_unverified", "the service has never accepted a probe in {}"),
+UNVERIFIED_CURE = (
+    "if clients can connect, let firewalls and network policies admit the agent, or annotate the "
+    f'Service with {PROBE}: "false"; if they cannot, check its targetPort, that the pods listen, '
+    "and that the ingress rules admit other clusters"
+)
+_SERVICE_CODES: dict[str, Code] = {
+    "port_unreachable": "service_port_unreachable",
+    "endpoint_unreachable": "service_endpoint_unreachable",
+    "unverified": "service_unverified",
 }
-"""The code and the description, by the state of a group of services."""
+
+
+def places(noun: str, sample: Sample) -> str:
+    """Name zones or nodes, as in ``nodes a, b``; empty if there are none or one has no name."""
+    if not sample.size or "" in sample.names:
+        return ""
+    return f"{noun if sample.size == 1 else noun + 's'} {sample.listed()}"
+
+
+def service_fault(code: str, facts: Facts, most: int) -> str:
+    """Say which services, ports or endpoints fail probes, with up to ``most`` names of each."""
+    names = facts.services.listed(most)
+    if code == "service_unverified":
+        fault = f"{names} never accepted a probe"
+    elif code == "service_port_unreachable":
+        fault = f"a port of {names} no longer accepts probes"
+    elif code == "service_endpoint_unreachable":
+        fault = f"some endpoints of {names} fail probes"
+    else:
+        fault = f"{names} no longer {'accepts' if facts.services.size == 1 else 'accept'} probes"
+    return f"{fault} ({facts.parts.listed(most)})" if facts.parts.size else fault
+
+
+def only_node(facts: Facts) -> str:
+    """Name the node of the failing pods; empty unless they all run on one."""
+    return places("node", facts.nodes) if facts.nodes.size == 1 else ""
+
+
+def service_cure(facts: Facts) -> str:
+    """Return the next step for pods that no longer accept probes."""
+    route = f"the route to {node}, " if (node := only_node(facts)) and not facts.refused else ""
+    return f"check that the pods listen, {route}and the firewalls and network policies on the way"
+
+
+def node_cure(nodes: Sample) -> str:
+    """Return the next step for nodes whose pods time out."""
+    if nodes.size > 1:
+        return "check those nodes, and the routes and firewalls to their pod CIDRs"
+    return "check that node, and the routes and firewalls to its pod CIDR"
+
+
+def loss_cure(links: str) -> str:
+    """Return the next step for packet loss on ``links``, such as "the uplink of west"."""
+    return f"check {links}, and the load and conntrack tables of the nodes"
 
 
 def refusal_cure(where: str) -> str:
@@ -74,7 +125,7 @@ def _of_nodes(cluster: str, row: UnreachableNodes) -> Finding:
     message += f"{its} pods fail probes while other nodes accept them"
     if row["services"]["count"]:
         message += f" ({named(row['services'])})"
-    cure = f"check the {noun}, and the routes and firewalls to {its} pods; {RETURNS}"
+    cure = f"{node_cure(nodes)}; {RETURNS}"
     if refused := row["refused"]:
         cure = f"{refusal_cure(f'on the {noun}')}; {RETURNS}"
     if row.get("withheld"):
@@ -99,43 +150,41 @@ def of_services(cluster: str, row: FailingServices) -> Finding:
 
     The finding is a fault if the pods accepted probes before and clients need them, else a warning.
     """
-    code, fault = _SERVICE_FAULTS.get(row["state"], _SERVICE_FAULTS["unreachable"])
-    subject = f"{named(row['services'])}: {fault.format(cluster)}"
-    endpoints = named(row["endpoints"]) if "endpoints" in row else ""
-    parts = endpoints or ", ".join(row["ports"])
-    where = f" ({parts})" if parts else ""
-    since = f" (since {moment(int(row['since']))})" if row["since"] else ""
-    contrast = (
-        "other endpoints accept them" if endpoints else "that cluster is not known to be down"
+    code = _SERVICE_CODES.get(row["state"], "service_unreachable")
+    endpoints = Sample.of(row.get("endpoints"))
+    facts = Facts(
+        cluster,
+        int(row["since"] or 0),
+        services=Sample.of(row["services"]),
+        zones=Sample.of(row["zones"]),
+        nodes=Sample.of(row["nodes"]),
+        parts=endpoints
+        if endpoints.size
+        else Sample(len(row["ports"]), tuple(map(str, row["ports"]))),
+        refused=row["refused"],
     )
-    message = f"{subject}{where}{since}, although {contrast}"
-    harm = Harm.NONE
+    most = max(len(facts.services.names), len(facts.parts.names))
+    message = f"cluster {cluster}: {service_fault(code, facts, most)}"
+    if facts.since_ns:
+        message += f" since {moment(facts.since_ns)}"
+    if endpoints.size:
+        message += ", although other endpoints accept them"
+    else:
+        message += ", although that cluster is not known to be down"
     if not row["in_use"]:
         message += f"; a failover to {cluster} may fail"
     elif code == "service_unverified":
         message += "; it has no automatic failover of its own"
     elif not row["set_aside"]:
         message += "; clients are still sent there, so requests may be failing"
-        harm = Harm.AT_RISK
-    pods = "the pods at those addresses" if endpoints else f"its pods in {cluster}"
-    cure = (
-        f"check that {pods} listen, and the firewalls and network policies on the "
-        "way; if a policy blocks only the agent, allow the agent, or annotate the Service with "
-        'replicator.dev/probe: "false"'
-    )
-    status = CHECK_FAILED if row["in_use"] and code != "service_unverified" else 0
-    ports = Sample(len(row["ports"]), tuple(map(str, row["ports"])))
-    facts = Facts(
-        cluster,
-        int(row["since"] or 0),
-        harm=harm,
-        services=Sample.of(row["services"]),
-        zones=Sample.of(row["zones"]),
-        nodes=Sample.of(row["nodes"]),
-        parts=Sample.of(row["endpoints"]) if endpoints else ports,
-        refused=row["refused"],
-    )
-    return Symptom(code, message, cure, status, key=f"{subject} {status}", facts=facts)
+        facts = facts._replace(harm=Harm.AT_RISK)
+    cure = f"{service_cure(facts)}; if a policy blocks only the agent, allow the agent, or "
+    cure += f'annotate the Service with {PROBE}: "false"'
+    status = CHECK_FAILED if row["in_use"] else 0
+    if code == "service_unverified":
+        cure, status = UNVERIFIED_CURE, 0
+    key = f"{named(row['services'])}: {code} in {cluster} {status}"
+    return Symptom(code, message, cure, status, key=key, facts=facts)
 
 
 def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None = None) -> Finding:
@@ -144,8 +193,7 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
     whose = f"of {named(loss['only'])} " if loss["only"]["count"] else ""
     message = f"{subject} since {moment(int(loss['since']))}: about {loss['percent']}% of the "
     message += f"probes {whose}time out, at endpoints that answer at other times; "
-    cure = f"check the links to {cluster}, and the load and conntrack tables of the nodes; "
-    cure += "the loss may be at either end of the path"
+    cure = loss_cure(f"the links to {cluster}") + "; the loss may be at either end of the path"
     kept = Sample.of(loss["kept"])
     crowded = Sample.of(loss["crowded"])
     if (overloaded := Sample.of(loss["overloaded"])).size:

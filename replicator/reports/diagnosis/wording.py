@@ -10,9 +10,19 @@ from replicator.gossip.protocol.renewal_advice import renewal_commands
 from replicator.reports.diagnosis.attribution import Suspect
 from replicator.reports.diagnosis.codes import RETURNS, Kind, Trait, rule_of
 from replicator.reports.diagnosis.family_findings import consequence, never_accepted
-from replicator.reports.diagnosis.finding import Sample, Symptom
+from replicator.reports.diagnosis.finding import Facts, Sample, Symptom
 from replicator.reports.diagnosis.member_findings import members_cure
-from replicator.reports.diagnosis.probe_findings import NODE_PORT_HINT, refusal_cure
+from replicator.reports.diagnosis.probe_findings import (
+    NODE_PORT_HINT,
+    UNVERIFIED_CURE,
+    loss_cure,
+    node_cure,
+    only_node,
+    places,
+    refusal_cure,
+    service_cure,
+    service_fault,
+)
 from replicator.reports.diagnosis.reports import Reports, answered
 from replicator.reports.diagnosis.root_causes import Observation, RootCause, has_expired, union_of
 from replicator.reports.diagnosis.steps import Step
@@ -52,6 +62,10 @@ def _subject(suspect: Suspect) -> str:
             others = (other for other in suspect.clusters if other != name)
             return f"{noun} between {name} and {names_of(others)}"
     return f"paths between {names_of(suspect.clusters)}"
+
+
+def _cluster_subject(clusters: list[str]) -> str:
+    return f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}"
 
 
 def _others(cause: RootCause) -> str:
@@ -144,9 +158,7 @@ def _loss(cause: RootCause) -> Words:
     message = f"packet loss on its paths to {_others(cause)}" if blamed else "packet loss"
     percent = max(seen.facts.percent for seen in cause.evidence)
     detail = f"up to {percent}% of the probes time out"
-    cure = "check the links between them, and the load and conntrack tables of the nodes"
-    if blamed:
-        cure = f"check the uplink of {blamed}, and the load and conntrack tables of its nodes"
+    cure = loss_cure(f"the uplink of {blamed}" if blamed else "the links between them")
     if overloaded := [seen for seen in cause.evidence if seen.facts.overloaded]:
         services = union_of(overloaded, "services").listed(MAX_NAMES)
         message = f"probes time out, and {services} may be overloaded"
@@ -200,13 +212,6 @@ def _blocked(cause: RootCause) -> Words:
     return Words(_subject(cause.suspect), f"{message}, so automatic failover is off", cure)
 
 
-def _counted(noun: str, sample: Sample) -> str:
-    """Name zones or nodes, as in ``nodes a, b``; empty if there are none or one has no name."""
-    if not sample.size or "" in sample.names:
-        return ""
-    return f"{noun if sample.size == 1 else noun + 's'} {sample.listed()}"
-
-
 def _until_repaired(cause: RootCause, cure: str) -> str:
     """Add to the advice for a failing zone or node that traffic returns after the repair.
 
@@ -218,9 +223,9 @@ def _until_repaired(cause: RootCause, cure: str) -> str:
 
 
 def _zone(cause: RootCause) -> Words:
-    zones = _counted("zone", union_of(cause.evidence, "zones"))
+    zones = places("zone", union_of(cause.evidence, "zones"))
     nodes = union_of((seen for seen in cause.effects if seen.code == "node_unreachable"), "nodes")
-    details = (f"{_counted('node', nodes)} there",) if nodes.size else ()
+    details = (f"{places('node', nodes)} there",) if nodes.size else ()
     cure = _until_repaired(cause, rule_of("zone_unreachable").step)
     return Words(_subject(cause.suspect), f"{zones} unreachable", cure, details)
 
@@ -228,33 +233,25 @@ def _zone(cause: RootCause) -> Words:
 def _node(cause: RootCause) -> Words:
     nodes = union_of(cause.evidence, "nodes")
     zones = union_of(cause.evidence, "zones")
-    message = f"{_counted('node', nodes)} unreachable"
-    if zones.size == 1 and (zone := _counted("zone", zones)):
-        message = f"{_counted('node', nodes)} in {zone} unreachable"
-    cure = "check that node, and the routes and firewalls to its pod CIDR"
-    if nodes.size > 1:
-        cure = "check those nodes, and the routes and firewalls to their pod CIDRs"
-    return Words(_subject(cause.suspect), message, _until_repaired(cause, cure))
+    message = f"{places('node', nodes)} unreachable"
+    if zones.size == 1 and (zone := places("zone", zones)):
+        message = f"{places('node', nodes)} in {zone} unreachable"
+    return Words(_subject(cause.suspect), message, _until_repaired(cause, node_cure(nodes)))
 
 
 def _service(cause: RootCause) -> Words:
     evidence = cause.evidence
-    services = union_of(evidence, "services")
-    parts = union_of(evidence, "parts")
-    names = services.listed(MAX_NAMES)
-    which = f" ({parts.listed(MAX_NAMES)})" if parts.size else ""
-    message = f"{names} no longer {'accepts' if services.size == 1 else 'accept'} probes"
-    cure = "check that the pods listen, and the firewalls and network policies on the way"
-    if evidence[0].code == "service_port_unreachable":
-        message = f"a port of {names} no longer accepts probes{which}"
-    elif evidence[0].code == "service_endpoint_unreachable":
-        message = f"some endpoints of {names} fail probes{which}"
-    nodes = union_of(evidence, "nodes")
-    if nodes.size == 1 and (node := _counted("node", nodes)):
+    code = evidence[0].code
+    facts = Facts(
+        services=union_of(evidence, "services"),
+        parts=Sample() if code == "service_unreachable" else union_of(evidence, "parts"),
+        nodes=union_of(evidence, "nodes"),
+        refused=_is_refused(cause),
+    )
+    message = service_fault(code, facts, MAX_NAMES)
+    if node := only_node(facts):
         message += f" on {node}"
-        if not _is_refused(cause):
-            cure = f"check that the pods listen, the route to {node}, and network policies"
-    return Words(_subject(cause.suspect), message, cure)
+    return Words(_subject(cause.suspect), message, service_cure(facts))
 
 
 def _unverified(cause: RootCause) -> Words:
@@ -263,10 +260,7 @@ def _unverified(cause: RootCause) -> Words:
     count = f"{'' if services.exact else 'at least '}{plural(services.size, 'service')}"
     message = f"{count} never accepted a probe there and cannot fail over alone: "
     message += services.listed(MAX_NAMES)
-    cure = "if clients can connect, let firewalls and network policies admit the agent, or "
-    cure += 'annotate the Service with replicator.dev/probe: "false"; if they cannot, check its '
-    cure += "targetPort, and that the ingress rules admit other clusters"
-    return Words(f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}", message, cure)
+    return Words(_cluster_subject(clusters), message, UNVERIFIED_CURE)
 
 
 def _family(cause: RootCause) -> Words:
@@ -276,9 +270,8 @@ def _family(cause: RootCause) -> Words:
     observers = names_of(seen.observer for seen in cause.evidence)
     message = never_accepted(_traced_services(cause), family, lead.finding.reason, observers)
     message += f", so {consequence(family, in_use=bool(lead.facts.harm))}"
-    subject = f"cluster{'s' * (len(clusters) > 1)} {names_of(clusters)}"
     hint = "`replicator doctor -o wide` lists each path" if len(clusters) > 1 else ""
-    return Words(subject, message, lead.finding.cure, (hint,))
+    return Words(_cluster_subject(clusters), message, lead.finding.cure, (hint,))
 
 
 def _other(cause: RootCause) -> Words:
@@ -311,9 +304,9 @@ def _unserved(cause: RootCause) -> Words:
     trace = cause.traces[0]
     clients = names_of(seen.observer for seen in cause.evidence)
     if len({other.clusters for other in cause.traces}) > 1:  # Only idle services share an entry.
-        places = names_of(sorted(name for other in cause.traces for name in other.clusters))
+        exporters = names_of(sorted(name for other in cause.traces for name in other.clusters))
         cure = f"{trace.cure}; `replicator explain NAMESPACE/SERVICE` shows the exporters"
-        message = f"their Services select no pod in {places}, "
+        message = f"their Services select no pod in {exporters}, "
         message += "or none whose address can be replicated"
         trace = trace._replace(message=message, cure=cure, details=())
     errors = [seen.finding.message for seen in cause.effects if seen.finding.exit_status]

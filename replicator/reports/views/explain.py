@@ -31,13 +31,13 @@ from replicator.gossip.origins.remote_origin import RemoteOrigin
 from replicator.gossip.origins.service_index import MOST_SHOWN
 from replicator.gossip.protocol.signatures import signing_key
 from replicator.reports.views.explain_probe import probe_service
-from replicator.reports.views.explain_routes import LACKS_FAMILY, ServiceRoutes
+from replicator.reports.views.explain_routes import LACKS_FAMILY, ServiceRoutes, fails_probes
 from replicator.reports.views.ignored_manifests import manifest_problems
 from replicator.reports.views.past_routes import page_of_routes
 from replicator.reports.views.route_history import latest_changes, timelines_of
 from replicator.reports.views.traces import failover_obstacle, trace_of
 from replicator.reports.views.view import View
-from replicator.units import moment, spoken
+from replicator.units import listed, moment, spoken
 
 _MAX_ENDPOINTS = 100
 """Per cluster and response."""
@@ -126,9 +126,7 @@ class Explanations(View):
                 notes.append(f"{shown}; name an address to see another")
         last_known = self._last_known(places, address)
         for cluster, addresses in last_known.items():
-            notes.append(
-                f"last known addresses of {cluster}: {_abbreviate(addresses, _MAX_ADDRESSES)}"
-            )
+            notes.append(f"last known addresses of {cluster}: {listed(addresses, _MAX_ADDRESSES)}")
         if not endpoints and not last_known:
             removed = {} if address is None else self.feed.removed()
             notes = [*self._missing(key, address, removed), *notes]
@@ -154,7 +152,7 @@ class Explanations(View):
             is not ExportValidity.NO_SERVICE,
             "address": address,
             "endpoints": endpoints,
-            "told": [*_summarize(endpoints, shadowed=self._is_shadowed(key))],
+            "told": [*_summarize(endpoints, routes, shadowed=self._is_shadowed(key))],
             "notes": notes,
             "routes": routes.documents(),
             "warnings": warnings,
@@ -494,41 +492,43 @@ def of_service(origin: _Origin, key: ServiceKey, address: str | None) -> Iterato
     return origin.index.beginning(key, prefix)
 
 
-def _summarize(endpoints: list[ExplainedEndpoint], *, shadowed: bool) -> Iterator[str]:
+def _summarize(
+    endpoints: list[ExplainedEndpoint], routes: ServiceRoutes, *, shadowed: bool
+) -> Iterator[str]:
     """Return one sentence per cluster and endpoint state, largest group first.
 
-    Addresses are listed for every group except the cluster's healthiest.
+    Addresses are listed for every group except the cluster's healthiest. Endpoints that fail
+    probes share one sentence.
     """
     for cluster, rows in groupby(endpoints, key=itemgetter("cluster")):
         groups: dict[tuple[str, str, str | None], list[ExplainedEndpoint]] = {}
+        failing = "see the warning" if routes.warns_of_endpoints(cluster) else "probes fail"
         for row in rows:
             item = row["item"]
+            why = failing if row["why"] == fails_probes(item["address"]) else row["why"]
             written = row["written"]
             state = "ready" if item["ready"] else "not ready"
             state = "terminating" if item["terminating"] else state
             written_as = "ready" if all(place["ready"] for place in written) else "not ready"
-            groups.setdefault((state, written_as if written else "", row["why"]), []).append(row)
+            groups.setdefault((state, written_as if written else "", why), []).append(row)
         best = min(groups, key=lambda group: (group[0] != "ready", group[1] != "ready"))
         for group, same in sorted(groups.items(), key=lambda group: -len(group[1])):
             state, written_as, why = group
             objects = sorted({place["object"] for row in same for place in row["written"]})
             is_written = "would be written here" if shadowed else "written here"
             where = (
-                f"{is_written} as {written_as} in {_abbreviate(objects, 1)}"
+                f"{is_written} as {written_as} in {listed(objects, 1)}"
                 if written_as
                 else "not written here"
             )
             reason = "" if why is None else f": {why}"
             addresses = list(dict.fromkeys(row["item"]["address"] for row in same))
             named = (
-                "" if group == best else f" Addresses: {_abbreviate(addresses, _MAX_ADDRESSES)}."
+                ""
+                if group == best and why != failing
+                else f" Addresses: {listed(addresses, _MAX_ADDRESSES)}."
             )
             yield f"{cluster}: {len(same)} {state} there, {where}{reason}.{named}"
-
-
-def _abbreviate(names: list[str], limit: int) -> str:
-    more = f" and {len(names) - limit} more" if len(names) > limit else ""
-    return ", ".join(names[:limit]) + more
 
 
 def _state(endpoint: Endpoint) -> str:

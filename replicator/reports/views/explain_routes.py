@@ -121,6 +121,11 @@ class ServiceRoutes:
                 f"not affected. In that mode, remove {setting}."
             )
 
+    def warns_of_endpoints(self, cluster: str) -> bool:
+        """Whether a warning names the endpoints that fail probes, so that nothing else needs to."""
+        rows = self._report.failing_services(cluster, self.key)
+        return any(row["state"] == "endpoint_unreachable" for row in rows)
+
     def _family_warnings(self) -> Iterator[str]:
         used = {self.key} if self._report.planner.renderer.writes(self.key) else set()
         for name in sorted({name for route in self.routes.values() for name in route.clusters}):
@@ -255,7 +260,7 @@ class ServiceRoutes:
             message += f"; {unreachable_zones(name, part.unreachable_zones)}"
         if part.unreachable_nodes:
             message += f"; {unreachable_nodes(name, part.unreachable_nodes)}"
-        if part.unreachable_addresses:
+        if part.unreachable_addresses and not self.warns_of_endpoints(name):
             message += f"; probes fail at {len(part.unreachable_addresses)} of its endpoints"
         message += _family_clause(self._inputs[output], part)
         message += self._proxy_clause(output, name, part)
@@ -349,5 +354,10 @@ def _verdict_on(endpoint: Endpoint, cluster: str, part: ClusterRoute) -> str | N
     if endpoint.node in part.unreachable_nodes:
         return unreachable_nodes(cluster, [endpoint.node])
     if endpoint.address in part.unreachable_addresses:
-        return f"{endpoint.address} fails probes"
+        return fails_probes(endpoint.address)
     return None
+
+
+def fails_probes(address: str) -> str:
+    """Return the reason for an endpoint that has a verdict of its own."""
+    return f"{address} fails probes"
