@@ -6,7 +6,6 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from clusters.policy import PROBE
 from clusters.runtime.problem import Code
 from replicator.failover.routing.reasons import NEVER_WORKED
 from replicator.reports.diagnosis.codes import RETURNS, rule_of
@@ -38,10 +37,11 @@ NODE_PORT_HINT = (
     "with node ports, check the firewall, masquerading, and that kube-proxy's nodePortAddresses "
     "covers the advertised addresses"
 )
+_SKIP_PROBES = 'annotate the Service with replicator.dev/probe: "false"'
 UNVERIFIED_CURE = (
-    "if clients can connect, let firewalls and network policies admit the agent, or annotate the "
-    f'Service with {PROBE}: "false"; if they cannot, check its targetPort, that the pods listen, '
-    "and that the ingress rules admit other clusters"
+    "if clients can connect, let firewalls and network policies admit the agent, or "
+    f"{_SKIP_PROBES}; if they cannot, check its targetPort, that the pods listen, and that the "
+    "ingress rules admit other clusters"
 )
 _SERVICE_CODES: dict[str, Code] = {
     "port_unreachable": "service_port_unreachable",
@@ -179,7 +179,7 @@ def of_services(cluster: str, row: FailingServices) -> Finding:
         message += "; clients are still sent there, so requests may be failing"
         facts = facts._replace(harm=Harm.AT_RISK)
     cure = f"{service_cure(facts)}; if a policy blocks only the agent, allow the agent, or "
-    cure += f'annotate the Service with {PROBE}: "false"'
+    cure += _SKIP_PROBES
     status = CHECK_FAILED if row["in_use"] else 0
     if code == "service_unverified":
         cure, status = UNVERIFIED_CURE, 0
