@@ -11,6 +11,8 @@ A headless import has a headless derived Service. It exists only for DNS: a reve
 imported pod returns a name under this Service, and clients expect that name to resolve.
 """
 
+import re
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
 from clusters import names
@@ -25,14 +27,16 @@ from clusters.multicluster.service_import import (
     allocated_families,
     is_headless,
 )
-from clusters.multicluster.target_ports import with_target_ports
 from clusters.names import LABEL_SERVICE, label_value, owned_by, owners, texts
+from clusters.reading.combining import port_sets
 from clusters.runtime.json_values import mapping
 
 _ALLOCATED = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
 """Fields that the API server sets at creation."""
 _NEVER_WRITTEN = ("selector", "externalIPs", "externalName", "loadBalancerIP")
 _DUAL = "PreferDualStack"
+_CONTAINER_PORT_NAME = re.compile(r"(?=.{1,15}$)(?=.*[a-z])[a-z0-9]+(-[a-z0-9]+)*")
+"""The API server's rule for a named ``targetPort``; a Service port's own name may be longer."""
 
 
 def _port(port: Port) -> Manifest:
@@ -92,7 +96,7 @@ def derived_change(
     refusal = refusal if f"Service {key.namespace}/" in refusal else ""
     fresh = _fresh(key, owner)
     wanted = without_rejected(_spec(merged), refusal)
-    wanted = with_target_ports(wanted, endpoints, observed)
+    wanted = _with_target_ports(wanted, endpoints, observed)
     if observed is None:
         spec = wanted if merged.headless else {**wanted, **_families(merged, refusal)}
         return SliceChange(ChangeOp.CREATE, {**fresh, "spec": spec})
@@ -126,7 +130,7 @@ def derived_repair(
     """Return the write that corrects only the derived Service's owner and target ports."""
     references = owned_by(observed, owner)
     before = mapping(observed.get("spec"))
-    spec = with_target_ports(before, endpoints, observed)
+    spec = _with_target_ports(before, endpoints, observed)
     if references == owners(observed) and _normalized(spec) == _normalized(before):
         return None
     metadata = {**observed["metadata"], "ownerReferences": references}
@@ -143,7 +147,7 @@ def only_retargets(change: SliceChange | None, observed: Manifest | None) -> boo
     """Whether a write changes nothing in the derived Service's spec other than target ports."""
     if change is None or observed is None or change.op is not ChangeOp.UPDATE:
         return False
-    reverted = with_target_ports(change.manifest["spec"], (), observed)
+    reverted = _with_target_ports(change.manifest["spec"], (), observed)
     return _normalized(reverted) == _normalized(mapping(observed.get("spec")))
 
 
@@ -177,3 +181,46 @@ def _port_fields(port: object) -> object:
         return None
     fields = [port.get(name) or None for name in ("name", "port", "appProtocol", "nodePort")]
     return [*fields, port.get("protocol") or "TCP", port.get("targetPort") or port.get("port")]
+
+
+def _with_target_ports(
+    spec: Manifest, endpoints: Iterable[Sequence[Endpoint]], observed: Manifest | None
+) -> Manifest:
+    """Return a Service spec with the target ports of these endpoints, one sequence per cluster.
+
+    A port without endpoints keeps the value that it has in the ``observed`` Service.
+
+    kube-proxy ignores the field, but ingress controllers expect it to match the slices. It is
+    therefore the endpoints' port number, or a name if their numbers differ, as in a Service with a
+    selector. Endpoints that are turned off count too, so that a failover never has to update the
+    Service.
+    """
+    numbers = defaultdict[str, set[int]](set)
+    for port in (
+        port for of_cluster in endpoints for ports in port_sets(of_cluster) for port in ports or ()
+    ):
+        if port.port is not None:
+            numbers[port.name].add(port.port)
+    before = _ports_by_name(mapping(observed).get("spec"))
+    ports = _ports_by_name(spec)
+
+    def target(name: str, port: Manifest) -> object:
+        current = before.get(name, {}).get("targetPort") or port.get("port")
+        if not numbers[name]:
+            return current
+        if len(numbers[name]) == 1:
+            return min(numbers[name])
+        # ingress-nginx dials the number only if there are several ports, and F5's controller
+        # cannot resolve a name without a selector.
+        if len(ports) == 1 and isinstance(current, int) and current in numbers[name]:
+            return current
+        return name if _CONTAINER_PORT_NAME.fullmatch(name) else f"port-{port.get('port')}"
+
+    targeted = [{**port, "targetPort": target(name, port)} for name, port in ports.items()]
+    return {**spec, "ports": targeted}
+
+
+def _ports_by_name(spec: object) -> dict[str, Manifest]:
+    listed = mapping(spec).get("ports")
+    ports = map(mapping, listed if isinstance(listed, list) else ())
+    return {str(port.get("name") or ""): port for port in ports}

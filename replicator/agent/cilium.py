@@ -9,14 +9,14 @@ The leader checks every minute. While a check is pending or failing, it keeps th
 existing slices.
 """
 
-from collections.abc import Awaitable, Callable, Iterator
+import re
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 
 from clusters.errors import ClusterError
 from clusters.model import Manifest, ServiceKey
 from clusters.runtime.clock import Clock
 from clusters.runtime.problem import Problem
-from replicator.agent.cilium_release import DAEMON_SET, is_fixed
 from replicator.failover.controllers.inventory import Inventory
 
 _API_VERSION = "cilium.io/v2"
@@ -32,6 +32,11 @@ _RETRY_SECONDS = 5.0
 
 type _Discovery = Callable[[str], Awaitable[frozenset[str]]]
 type _DaemonSets = Callable[[str], Awaitable[list[Manifest]]]
+_DAEMON_SET = "cilium"
+_CONTAINER = "cilium-agent"
+_TAG = re.compile(r":v?(\d+)\.(\d+)\.(\d+)(?:@sha256:\w+)?$")
+"""A suffix marks a prerelease or a vendor's build, of which nothing is known."""
+_FIRST_FIXED_PATCHES = {(1, 18): 15, (1, 19): 9, (1, 20): 3}
 
 
 async def _has_cilium(api_resources: _Discovery) -> bool:
@@ -88,7 +93,7 @@ class CiliumCheck:
         if daemon_sets is None:
             return False
         was_fixed = self._automatic and self._inventory.fallback
-        return is_fixed(await daemon_sets(DAEMON_SET), was_fixed=was_fixed)
+        return _is_fixed(await daemon_sets(_DAEMON_SET), was_fixed=was_fixed)
 
     async def _look_for_calico(self, api_resources: _Discovery) -> None:
         for version in _CALICO_API_VERSIONS:
@@ -113,3 +118,33 @@ class CiliumCheck:
                 f"fallback endpoints stay {state}, because API discovery fails: {self._error}",
                 "let the agent get /apis and /apis/*, or set target.fallback to true or false",
             )
+
+
+def _is_fixed(daemon_sets: Sequence[Manifest], *, was_fixed: bool) -> bool:
+    """Whether every node is known to run a fixed release.
+
+    During a rollout, some nodes still have the previous one, for which ``was_fixed`` stands.
+    """
+    if not daemon_sets or not all(map(_has_fixed_image, daemon_sets)):
+        return False
+    return was_fixed or all(map(_is_rolled_out, daemon_sets))
+
+
+def _has_fixed_image(daemon_set: Manifest) -> bool:
+    containers = daemon_set["spec"]["template"]["spec"]["containers"]
+    images = (container["image"] for container in containers if container["name"] == _CONTAINER)
+    if (tag := _TAG.search(next(images, ""))) is None:
+        return False
+    major, minor, patch = map(int, tag.groups())
+    if (major, minor) in _FIRST_FIXED_PATCHES:
+        return patch >= _FIRST_FIXED_PATCHES[major, minor]
+    return (major, minor) > max(_FIRST_FIXED_PATCHES)
+
+
+def _is_rolled_out(daemon_set: Manifest) -> bool:
+    """Whether no pod has an earlier template. A new node whose pod is pending does not count."""
+    status = daemon_set.get("status") or {}
+    is_observed = status.get("observedGeneration") == daemon_set["metadata"].get("generation")
+    updated: int = status.get("updatedNumberScheduled", 0)
+    scheduled: int = status.get("currentNumberScheduled", 0)
+    return is_observed and updated >= scheduled

@@ -4,11 +4,11 @@ import json
 import time
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from clusters.names import is_dns_label
-from replicator.cli.agent_state import read_entries, read_heads
 from replicator.cli.console import tables as c
 from replicator.cli.console.changes import value_text
 from replicator.cli.console.garbage import collection_paused
@@ -25,8 +25,18 @@ from replicator.cli.console.output import (
 )
 from replicator.cli.files.compare import IN_TRANSIT, Comparison, Side
 from replicator.cli.files.merge import combine
-from replicator.cli.files.state import read_state
+from replicator.cli.files.readable import readable_entry
+from replicator.cli.files.state import StatedEntry, parse_entries, parse_head, read_state
 from replicator.cli.state_files import read_documents
+from replicator.errors import ProtocolError, UnreachableError
+from replicator.gossip.origins.decisions import counting, parse
+from replicator.reports.api.client import AgentClient, nonsense
+
+if TYPE_CHECKING:
+    from replicator.formats.endpoints import StatedChanges
+
+
+_READ_ATTEMPTS = 3
 
 
 def _subject(row: c.Row) -> str:
@@ -74,7 +84,7 @@ _DELAY = (
 
 def _open(name: str, agent: str) -> Side:
     if is_dns_label(name) and not Path(name).is_file():
-        return read_heads(name, connect(agent, name))
+        return _read_heads(name, connect(agent, name))
     states = [read_state(*document, signed_bytes=True) for document in read_documents(name)]
     side = Side.of_file(escape(name), combine(states))
     side.is_edited = any(state.is_edited for state in states)
@@ -89,7 +99,7 @@ def _read_agents(first: Side, second: Side, agent: str) -> None:
     for side in (first, second):
         if side.is_agent:
             for cluster in sorted(side.heads.keys() - agreed):
-                read_entries(side, connect(agent, side.name), cluster)
+                _read_entries(side, connect(agent, side.name), cluster)
 
 
 @click.command()
@@ -134,3 +144,43 @@ def diff(first_name: str, second_name: str, agent: str, output: Format) -> None:
         raise click.exceptions.Exit(1)
     if comparison.is_unproven:
         raise click.exceptions.Exit(3)
+
+
+def _read_heads(name: str, client: AgentClient) -> Side:
+    """Return an agent's heads and decisions, without its entries."""
+    heads = {
+        row["cluster"]: parse_head(row["cluster"], row["head"], name)
+        for row in client.items("clusters")
+        if row["head"] is not None
+    }
+    history = client.items("history")
+    current = (parse(row) for row in history if row["chain"] and not row["replaced"])
+    return Side(name, heads, counting(current), is_agent=True)
+
+
+def _read_entries(side: Side, client: AgentClient, cluster: str) -> None:
+    """Add an agent's copy of ``cluster`` to ``side``.
+
+    The read starts again if a new epoch or a collection hid a removal between two pages.
+    """
+    for _ in range(_READ_ATTEMPTS):
+        pages = [client.changes(cluster, 0)]
+        while not pages[-1]["complete"]:
+            pages.append(client.changes(cluster, int(pages[-1]["to"])))
+        entries = [entry for page in pages for entry in _entries(page, side.name)]
+        first, head = (parse_head(cluster, pages[at]["head"] or {}, side.name) for at in (0, -1))
+        latest = {entry.key: entry for entry in entries}.values()
+        kept = [entry for entry in latest if not entry.removed or entry.stamp.nanotime > head.floor]
+        if first.epoch == head.epoch and len(kept) == head.count:
+            side.heads[cluster] = head
+            side.entries += kept
+            return
+    message = f"the state of {cluster} in {side.name} kept changing while it was read"
+    raise UnreachableError(message, cure="compare files from `replicator snapshot export`")
+
+
+def _entries(page: StatedChanges, name: str) -> list[StatedEntry]:
+    try:
+        return parse_entries(map(readable_entry, page["raw"]), name)
+    except (KeyError, TypeError, ValueError, ProtocolError) as error:
+        raise nonsense(name, "an entry cannot be decoded") from error

@@ -10,7 +10,7 @@ from clusters.kubernetes.cluster import KubernetesCluster
 from clusters.model import ServiceKey
 from clusters.reading import catalog, objects
 from replicator.agent.import_pipeline import ImportPipeline
-from replicator.failover.controllers.node_index import NodeIndex
+from replicator.failover.controllers.router import NodeIndex
 from replicator.failover.controllers.service_planner import ServicePlanner
 from replicator.reports.views.drains import WhatIf
 from testbed.virtual.object_store import clone, key_of

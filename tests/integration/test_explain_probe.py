@@ -36,7 +36,7 @@ def surroundings(dialed, monkeypatch):
         return probe.address != "10.40.1.1"
 
     # Virtual time stands still while the CLI runs in its thread.
-    monkeypatch.setattr("replicator.reports.api.probe_limiter.PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr("replicator.reports.api.server.PROBE_PAUSE_SECONDS", 0.0)
     return Surroundings(dial=ProbeDialer(0.012, waits=False).fail(is_lost))
 
 

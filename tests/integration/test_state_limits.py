@@ -2,7 +2,7 @@
 
 import pytest
 
-from replicator.reports.api.endpoint_history import MOST_CHANGES
+from replicator.reports.api.queries import MOST_CHANGES
 from tests.integration.inspection.clusterset import Clusterset
 from tests.integration.inspection.model import CLUSTERS, Pod
 

@@ -18,7 +18,6 @@ from threading import Thread
 from typing import NamedTuple
 
 from replicator.cli.console.kubectl_process import ErrorOutput, kill_with_descendants
-from replicator.cli.console.kuberc import kuberc_options
 from replicator.errors import InputError, UnreachableError
 from replicator.units import listed
 
@@ -45,6 +44,8 @@ _RAW = "get", "--raw"
 _URL_WITH_PATH = re.compile(r"(?P<origin>\w+://[^/]+)(?P<path>/.+)")
 _SERVER_KEYS = "server", "tls-server-name", "proxy-url"
 _CHECK_CONTEXTS = "check `kubectl config get-contexts`"
+_KUBERC_DEFAULTS = "defaults", "overrides"
+"""The field's names in v1beta1 and v1alpha1."""
 
 
 class Server(NamedTuple):
@@ -223,3 +224,49 @@ def use_agent_of(context: str | None, namespace: str, *, decides: bool) -> None:
     os.environ["REPLICATOR_AGENT"] = forward(context, namespace)
     if decides and not os.environ.get("REPLICATOR_OPERATOR"):
         os.environ["REPLICATOR_OPERATOR"] = operator(context, namespace) or ""
+
+
+def kuberc_options() -> tuple[str, ...]:
+    """Return the options with which kubectl ignores the user's defaults, if it would apply any.
+
+    Such a default can make a deletion ask and succeed without an answer, or change the output
+    format. ``KUBERC=off`` would also drop the allowlist of credential plugins, so kubectl gets a
+    copy of the file without the defaults instead. That takes a flag, because 1.34 ignores a path in
+    ``KUBERC``.
+    """
+    named = os.environ.get("KUBERC")
+    if named == "off":
+        return ()
+    try:
+        text = (Path(named) if named else Path.home() / ".kube" / "kuberc").read_bytes()
+    except OSError, RuntimeError:  # The latter means that the user has no home directory.
+        return ()
+    import yaml  # noqa: PLC0415  Slow to import.
+
+    try:
+        # An empty document would be written as null, for which kubectl rejects the whole copy.
+        documents = list(map(_without_defaults, filter(None, yaml.safe_load_all(text))))
+    except ValueError, yaml.YAMLError:
+        return ()  # kubectl cannot use the file either, and says so itself.
+    return _options_for(yaml.safe_dump_all(documents))
+
+
+def _without_defaults(document: object) -> object:
+    if not isinstance(document, dict):
+        return document
+    return {field: setting for field, setting in document.items() if field not in _KUBERC_DEFAULTS}
+
+
+@cache
+def _options_for(preferences: str) -> tuple[str, ...]:
+    """Store preferences until exit. Return no options if kubectl is too old to read them."""
+    directory = tempfile.TemporaryDirectory(prefix="replicator-")
+    atexit.register(directory.cleanup)
+    path = Path(directory.name) / "kuberc"
+    path.write_text(preferences, encoding="utf-8")
+    options = "--kuberc", str(path)
+    trial = "kubectl", *options, "version", "--client"
+    with suppress(OSError, subprocess.CalledProcessError):
+        subprocess.run(trial, stdin=subprocess.DEVNULL, capture_output=True, check=True)  # noqa: S603 - runs kubectl without a shell
+        return options
+    return ()

@@ -13,7 +13,6 @@ from clusters.runtime.fairness import names_in_turns
 from replicator.cli.console.address_ranges import overlaps, read_ranges
 from replicator.cli.console.cluster_access import kubectl
 from replicator.cli.console.corefile import CUSTOM, RKE2, check_corefile
-from replicator.cli.console.dns_cache import forwards_clusterset
 from replicator.cli.console.tables import tag_cluster
 from replicator.errors import UnreachableError
 from replicator.formats import Json
@@ -38,6 +37,10 @@ _DNS_OBJECTS = (
 )
 _VERIFY = "verify that pods resolve clusterset.local names"
 _UPGRADE = "upgrade the CRDs to mcs-api v0.5.2 or later with the tool that installed them"
+_CLUSTERSET_SUFFIX = ".svc.clusterset.local"
+_CLUSTER_ZONES = (".cluster.local", ".in-addr.arpa")
+_CLUSTER_DNS = "__PILLAR__CLUSTER__DNS__"
+"""The cache replaces this with the address of the cluster's DNS Service."""
 
 
 def check_cluster(context: str | None) -> Iterator[Finding]:
@@ -164,7 +167,7 @@ def _check_cache(name: str, by_kind: dict[str, Json]) -> Iterator[Finding]:
     if not corefile:
         message = f"the DNS cache was not checked: kube-system has no ConfigMap {name}"
         yield Finding("setup_unchecked", message, _VERIFY)
-    elif not forwards_clusterset(corefile):
+    elif not _forwards_clusterset(corefile):
         message = "ServiceImports exist, but NodeLocal DNSCache does not forward clusterset.local "
         message += "to the cluster's DNS"
         cure = f"in the ConfigMap kube-system/{name}, copy the Corefile's block `in-addr.arpa:53`, "
@@ -213,3 +216,39 @@ def _may_read_imports(context: str | None, account: str, verb: str) -> bool:
     review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec}
     options = "--filename=-", "--validate=false", "--output=jsonpath={.status.allowed}", _TIMEOUT
     return kubectl(context, "create", *options, given=json.dumps(review)) == "true"
+
+
+def _forwards_clusterset(corefile: str) -> bool:
+    """Whether the zone has its own upstream, or shares that of the cluster's zones."""
+    upstreams = _upstreams(corefile)
+    zone = max(filter(_CLUSTERSET_SUFFIX.endswith, upstreams), key=len, default="")
+    cluster_dns = {
+        _CLUSTER_DNS,
+        *(upstreams[cluster_zone] for cluster_zone in _CLUSTER_ZONES if cluster_zone in upstreams),
+    }
+    if upstreams.keys() == {""}:  # The cluster's own names take the same way.
+        return True
+    upstream = upstreams.get(zone, "")
+    is_nodes_resolver = upstream in {"/etc/resolv.conf", "__PILLAR__UPSTREAM__SERVERS__"}
+    return upstream in cluster_dns or ("clusterset" in zone and not is_nodes_resolver)
+
+
+def _upstreams(corefile: str) -> dict[str, str]:
+    """Return the first upstream of each forwarded zone, by its suffix. The root's is empty."""
+    upstreams = dict[str, str]()
+    zones = list[str]()
+    depth = 0
+    for line in re.sub(r"#.*", "", corefile).splitlines():
+        match line.replace(",", " ").split():
+            case [*keys, "{"] if not depth:
+                zones = keys
+            case ["forward", source, upstream, *_]:
+                upstreams |= dict.fromkeys(
+                    map(_suffix, zones if source == "." else [source]), upstream
+                )
+        depth += line.count("{") - line.count("}")
+    return upstreams
+
+
+def _suffix(key: str) -> str:
+    return f".{key.removeprefix('dns://').partition(':')[0]}".rstrip(".").lower()

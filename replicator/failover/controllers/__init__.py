@@ -12,13 +12,10 @@ For imports, a change queues a key (``queue_keys``). ``plan_writer`` takes it an
    the addresses of a stale cluster that another service has now.
 2. ``router`` runs the routing function on the ``route_inputs``, in which ``name_holders`` gives
    each hostname to one cluster. ``policy_reader`` finds the policy, which ``known_policies`` and
-   ``held_lists`` remember, and ``single_writers`` follows a database's primary, unless
-   ``selector_check`` finds interchangeable pods.
-   ``probe_source`` connects the router to the prober, and
-   ``skipped_ports`` finds the ports that probes leave alone. ``probe_results``, ``node_index`` and
-   ``changed_copies`` tell which services and clusters a change concerns.
-3. ``renderers`` turns the routes into writes. ``shared_addresses`` settles an address that several
-   clusters publish.
+   ``held_lists`` remember, and ``single_writers`` follows a database's primary.
+   ``probe_source`` connects the router to the prober. ``probe_results`` and ``changed_copies`` tell
+   which services and clusters a change concerns.
+3. ``renderers`` turns the routes into writes.
 4. ``write_order`` sorts the writes so that traffic moves without a gap. ``plan_writer`` executes
    them, unless ``switches`` finds them outdated or ``gap_guard`` misses a replacement.
    Outside the canary namespaces, ``shadow`` only compares them with the existing slices.

@@ -6,7 +6,8 @@ restarted agent never announces a partially listed cluster.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Protocol
 
@@ -18,7 +19,6 @@ from clusters.model import Endpoints, ExportValidity, LocalService, ServiceKey
 from clusters.runtime.clock import Clock, give_way
 from clusters.runtime.defects import Defects, Uncontained, fatal
 from clusters.runtime.work_queue import WorkQueue
-from replicator.failover.controllers.kept_elements import KeptElements
 from replicator.failover.controllers.unknown_exports import UnknownExports
 from replicator.gossip.origins.elements import (
     MOST_UNREADABLE,
@@ -26,14 +26,72 @@ from replicator.gossip.origins.elements import (
     endpoint_element,
     endpoint_value,
     export_entry,
+    kind_of,
     unreadable_in,
     with_unreadable,
 )
 from replicator.gossip.origins.own_origin import OwnOrigin
+from replicator.gossip.origins.schema import EXPORT
 
 _SLICE_SECONDS = 0.005
 _PARTIAL_SECONDS = 1.0
 _log = structlog.get_logger()
+
+
+@dataclass(slots=True)
+class _KeptService:
+    unseen: dict[bytes, bytes]
+    """The journal's elements that no readable file has had."""
+    export: dict[bytes, bytes]
+    """The journal's export element, without which peers would not use the endpoints."""
+    was_exported: bool = False
+    """Whether the readable files have exported the service."""
+
+
+class KeptElements:
+    """The kept elements by service. Iteration yields the services that have some.
+
+    A service can be spread over several files, so any element that the readable files lack may be
+    in an unreadable one. An element that a readable file has had since the start follows that file.
+    """
+
+    def __init__(self, cluster: str) -> None:
+        self._cluster = cluster
+        self._services: dict[ServiceKey, _KeptService] = {}
+
+    def __iter__(self) -> Iterator[ServiceKey]:
+        return iter(self._services)
+
+    def __len__(self) -> int:
+        return len(self._services)
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._services
+
+    def add(self, key: ServiceKey, elements: Mapping[bytes, bytes]) -> None:
+        """Keep the journal's ``elements`` of a service."""
+        export = {element: elements[element] for element in elements if kind_of(element) == EXPORT}
+        self._services[key] = _KeptService(dict(elements), export)
+
+    def release(self, key: ServiceKey) -> None:
+        """Keep nothing of a service any longer."""
+        self._services.pop(key, None)
+
+    def beside(self, local: LocalService) -> dict[bytes, bytes]:
+        """Return the elements to publish in addition to those of ``local``."""
+        service = self._services.get(local.key)
+        if service is None:
+            return {}
+        for element in elements_of(self._cluster, local):
+            service.unseen.pop(element, None)
+        is_exported = local.export is not None
+        has_service = local.export_validity is not ExportValidity.NO_SERVICE
+        is_unexported = service.was_exported and not is_exported and has_service
+        service.was_exported |= is_exported
+        if is_unexported or not service.unseen:
+            self.release(local.key)
+            return {}
+        return service.export | service.unseen
 
 
 class Statements:

@@ -1,18 +1,19 @@
 """Tells the prober which endpoints it may connect to, and passes its results to the router."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import groupby
 from operator import attrgetter
 
-from clusters.model import Endpoint, Endpoints, Fallback, ServiceKey
+from clusters.model import Endpoint, Endpoints, ExportedService, Fallback, ServiceKey
 from clusters.names import texts
-from clusters.properties import PROBE
-from clusters.skipped_ports import skipping
+from clusters.properties import PROBE, SKIPPED_PORTS
+from clusters.reading.objects import read_ports
+from clusters.skipped_ports import skipped_names, skipping
 from clusters.slices.published import ANNOTATION_PUBLISHED
 from replicator.failover.controllers.own_slices import serving_addresses
 from replicator.failover.controllers.router import Router
 from replicator.failover.controllers.service_view import ServiceView
-from replicator.failover.controllers.skipped_ports import declared_as_skipped
 from replicator.failover.routing.applicability import moves_local_clients
 from replicator.failover.routing.model import DataPath, Output, RouteOutcome
 
@@ -111,7 +112,7 @@ class ProbeSource:
 
     def skipped_ports(self, view: ServiceView) -> frozenset[str]:
         """Return the names of the ports that a Service in any cluster declares as SSH or MySQL."""
-        return declared_as_skipped(view, self._inventory.exports_of(view).values())
+        return _declared_as_skipped(view, self._inventory.exports_of(view).values())
 
     def opts_out(self, view: ServiceView, cluster: str) -> bool:
         """Whether an annotation forbids probes of one cluster's endpoints of a service."""
@@ -168,3 +169,23 @@ class ReportingSource(ProbeSource):
     def imported(self, cluster: str, key: ServiceKey) -> Sequence[Endpoint]:
         read = partial(super().imported, cluster, key)
         return self._router.defects.attempt(f"listing pods in {cluster}", key, read) or ()
+
+
+def _declared_as_skipped(view: ServiceView, remote: Iterable[ExportedService]) -> frozenset[str]:
+    """Return the names of these ports, from the local objects and the ``remote`` exports.
+
+    An endpoint has the number of the pod's port or of a node port, so it does not show this itself.
+    """
+    names = skipped_names(view.local.ports)
+    specs = [
+        dict(export.properties) for export in (*remote, view.local.routed) if export is not None
+    ]
+    if view.imported is not None:
+        specs.append(view.imported.spec)
+    # Most clusters declare the same ports.
+    for ports, _ in groupby(spec.get("ports") or None for spec in specs):
+        names |= skipped_names(read_ports(ports, "", []) or ())
+    for spec in specs:
+        if isinstance(listed := spec.get(SKIPPED_PORTS.name), list):
+            names.update(name for name in listed if isinstance(name, str))
+    return frozenset(names)

@@ -1,10 +1,21 @@
 """Renders routes as Kubernetes objects. Renderers return writes; they do not route or write."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from operator import attrgetter
 from typing import Protocol
 
 from clusters.immutable import immutable
-from clusters.model import ChangeOp, Endpoints, Manifest, ServiceKey, SliceChange
+from clusters.model import (
+    ChangeOp,
+    Endpoint,
+    Endpoints,
+    Manifest,
+    ServiceKey,
+    SliceChange,
+    TurnedOff,
+    is_proxy_fallback,
+    omitted,
+)
 from clusters.multicluster.conditions import export_change, instant
 from clusters.multicluster.plan import Circumstances, managed, observed_of
 from clusters.multicluster.plan import full_plan as import_plan
@@ -13,11 +24,13 @@ from clusters.settings import NamespaceFilter
 from clusters.slices.plan import full_plan
 from clusters.slices.plan_cache import PlanCaches
 from replicator.failover.controllers.service_view import ImportView, ServiceView
-from replicator.failover.controllers.shared_addresses import without_masking_copies
 from replicator.failover.controllers.write_order import ordered
 from replicator.failover.routing.applicability import moves_local_clients
 from replicator.failover.routing.members import names_remote_pods
 from replicator.failover.routing.model import Output, Reason, Route
+
+_ADDRESS = attrgetter("address")
+type _Socket = tuple[str, int | None, str]
 
 
 @immutable
@@ -209,7 +222,7 @@ def _rendered(routed: RoutedService, output: Output) -> dict[str, Endpoints]:
         return {}
     route = routed.routes[output]
     with_local = moves_local_clients(routed.view.local, output)
-    trimmed = {} if output is Output.SLICES else without_masking_copies(route)
+    trimmed = {} if output is Output.SLICES else _without_masking_copies(route)
     return {
         name: trimmed.get(name, part.endpoints)
         for name, part in route.clusters.items()
@@ -231,3 +244,50 @@ def _ordered(
 
 def _deletes(manifests: Sequence[Manifest]) -> list[SliceChange]:
     return [SliceChange(ChangeOp.DELETE, manifest) for manifest in manifests]
+
+
+def _without_masking_copies(route: Route) -> dict[str, Endpoints]:
+    """Omit turned-off copies of addresses in use. Returns only the clusters that share any.
+
+    kube-proxy keeps one arbitrary entry per address and port across a Service's slices. A copy that
+    routing turned off in one cluster's slice could therefore hide another cluster's ready or
+    fallback copy. Such a copy moves to an annotation, where a new agent can still recover it.
+    """
+    parts = route.clusters
+    if all(part.endpoints is part.published for part in parts.values()):
+        return {}
+    addresses = {name: set(map(_ADDRESS, part.endpoints)) for name, part in parts.items()}
+    seen = set[str]()
+    shared = set[str]()
+    for own in addresses.values():
+        shared |= seen & own
+        seen |= own
+    if not shared:
+        return {}
+    best: dict[_Socket, int] = {}
+    for part in parts.values():
+        for endpoint in part.endpoints:
+            if endpoint.address in shared:
+                for socket in _sockets(endpoint):
+                    best[socket] = max(_use(endpoint), best.get(socket, 0))
+
+    def listed(endpoint: Endpoint) -> Endpoint:
+        masks = any(best.get(socket, 0) > _use(endpoint) for socket in _sockets(endpoint))
+        return omitted(endpoint) if masks and isinstance(endpoint, TurnedOff) else endpoint
+
+    return {
+        name: Endpoints(map(listed, part.endpoints))
+        for name, part in parts.items()
+        if part.endpoints is not part.published and not shared.isdisjoint(addresses[name])
+    }
+
+
+def _use(endpoint: Endpoint) -> int:
+    """Return 2 for a ready endpoint, 1 for one that kube-proxy falls back to, and else 0."""
+    if endpoint.ready:
+        return 2
+    return int(is_proxy_fallback(endpoint))
+
+
+def _sockets(endpoint: Endpoint) -> list[_Socket]:
+    return [(endpoint.address, port.port, port.protocol) for port in endpoint.ports or ()]

@@ -4,7 +4,8 @@
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from math import inf
 from typing import NamedTuple
 
 from clusters import properties
@@ -13,7 +14,6 @@ from clusters.names import is_dns_label, texts
 from clusters.policy import BACKEND, SINGLE_WRITER, Affinity
 from clusters.reading.single_writer import BY_SELECTOR
 from replicator.failover.controllers.inventory import Inventory
-from replicator.failover.controllers.selector_check import SelectorCheck
 from replicator.failover.controllers.service_view import ServiceView
 from replicator.failover.routing.decide import route
 from replicator.failover.routing.demands import ready_pods
@@ -41,6 +41,31 @@ _NAME_THE_WRITER = (
 )
 
 
+@dataclass(slots=True)
+class _SelectorCheck:
+    """Whether the pods of one service have contradicted its selector in the last five minutes.
+
+    Such a service must not turn into a single writer while it loses its pods one by one, because
+    its clients would then not fail over from the last one.
+    """
+
+    is_refuted: bool = False
+    review_at: float = inf
+    """When :attr:`is_refuted` changes unless the pods do."""
+
+    def note(self, now: float, *, has_several_pods: bool, is_proof: bool) -> None:
+        """Follow whether several pods serve together.
+
+        A switchover can look like that for a moment, so it must last unless it ``is_proof``.
+        """
+        if has_several_pods != self.is_refuted:
+            self.review_at = min(self.review_at, now + SETTLED_SECONDS)
+            if now < self.review_at and not (has_several_pods and is_proof):
+                return
+        self.is_refuted = has_several_pods
+        self.review_at = inf
+
+
 class Clients(NamedTuple):
     """Those who share a succession. A global Service and an import can permit other clusters."""
 
@@ -60,7 +85,7 @@ class SingleWriters:
         self._restored = restored
         self._successions: dict[Clients, Succession] = {}
         self._elected_since: dict[Clients, float] = {}
-        self._selectors: dict[Clients, SelectorCheck] = {}
+        self._selectors: dict[Clients, _SelectorCheck] = {}
         self.saved: Mapping[Clients, SavedSuccession] = {}
         """What the next leader needs. It is the same object until something changes."""
 
@@ -139,7 +164,7 @@ class SingleWriters:
         counts = (ready_pods(inputs.endpoints[name]) for name in seen.ready - seen.silent)
         known = self._successions.get(clients)
         is_first_sight = self._restored() and not (known and known.has_begun)
-        check = self._selectors.setdefault(clients, SelectorCheck())
+        check = self._selectors.setdefault(clients, _SelectorCheck())
         check.note(
             self._monotonic(),
             has_several_pods=has_too_many or max(counts, default=0) > 1,

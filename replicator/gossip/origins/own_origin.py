@@ -10,7 +10,7 @@ exactly the state at the last durable head.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import merge
 from operator import itemgetter
@@ -22,7 +22,6 @@ from crdt.entries import ADD, NIL, REMOVE
 from replicator.errors import ProtocolError
 from replicator.gossip.origins.decisions import is_decision
 from replicator.gossip.origins.elements import service_of
-from replicator.gossip.origins.first_state import FirstState
 from replicator.gossip.origins.quota import DEFAULT_QUOTA, NOTHING, Tally, Use
 from replicator.gossip.origins.schema import check_entry, says_the_same
 from replicator.gossip.origins.service_index import ServiceIndex
@@ -35,6 +34,31 @@ DECISIONS = "decisions"
 
 Group = ServiceKey | str | None
 """Elements updated together: a Service, the cluster metadata (None) or :data:`DECISIONS`."""
+
+
+class _FirstState:
+    """The elements and index of a batch that has no predecessor. No reader sees them yet.
+
+    The first batch holds the whole cluster. Hashing and indexing it when it is sealed would block
+    the event loop for about 30 ms per thousand elements.
+    """
+
+    def __init__(self) -> None:
+        self.elements = OriginSet()
+        self.index = ServiceIndex(self.elements, LOCAL)
+
+    def add(self, entries: Sequence[Entry]) -> None:
+        """Apply newly stamped entries of distinct elements, in stamp order."""
+        changes = []
+        for element, stamp, op, value in entries:
+            before = self.elements.get(element)
+            changes.append(
+                Change(
+                    element, before[1] if before else None, None if op == REMOVE else value, stamp
+                )
+            )
+        self.elements.advance(entries, version=Version(0, entries[-1][1]), floor=0)
+        self.index.apply(changes)
 
 
 def _group_of(element: bytes) -> Group:
@@ -101,7 +125,7 @@ class OwnOrigin:
         """Elements and bytes that the pending batch may add."""
         self._clock = clock
         self._pending: dict[bytes, Entry] = {}
-        self._first = FirstState() if elements.version == ZERO else None
+        self._first = _FirstState() if elements.version == ZERO else None
         self._services: dict[Group, dict[bytes, bytes]] = {}
         self._observed_at: int | None = None
         self._moved = False

@@ -35,18 +35,27 @@ from replicator.formats.impact import OUTAGE, SCENARIOS, DrainProgress, Impact, 
 from replicator.formats.items import EndpointItem
 from replicator.formats.refusals import BadRequestError, refused
 from replicator.formats.snapshot import SnapshotDocument
-from replicator.formats.status import ClusterRow, Difference, PeerRow
+from replicator.formats.status import ClusterRow, Difference, PeerRow, Status
+from replicator.gossip.origins.decisions import MEMBER
 from replicator.gossip.protocol.codec import ANSWER_LIMIT
-from replicator.reports.api.endpoint_history import endpoint_history
-from replicator.reports.api.status import AssessedStatus
 from replicator.reports.api.views import AgentViews, Selection
-from replicator.reports.diagnosis.findings import with_findings
+from replicator.reports.diagnosis.findings import Finding, with_findings
 
 _MAX_REMOTE_ROWS = ANSWER_LIMIT // 100
 """Row limit for remote queries. A list of this length already exceeds the response size limit."""
 QueryString = Iterable[tuple[str, str]]
 Params = Mapping[str, str]
 """Validated query parameters."""
+MOST_CHANGES = 500
+_MOST_UNCHANGED = 100
+"""These limits keep a response small enough for a peer link."""
+
+
+class AssessedStatus(Status):
+    """The agent's status with findings and notices, most severe first."""
+
+    findings: list[Finding]
+    notices: list[Finding]
 
 
 def encoded(document: object) -> bytes:
@@ -397,3 +406,45 @@ class Queries:
             return 200, encoded(document)
         except ReplicatorError as error:
             return refused(error)
+
+
+def endpoint_history(views: AgentViews, key: ServiceKey, address: str | None) -> EndpointHistory:
+    """Return what happened to a service's endpoints, or to those with one address."""
+    feed = views.feed
+    changes = list(islice(feed.newest_first(key, address), MOST_CHANGES + 1))
+    since = str(feed.since)
+    truncated = feed.truncated
+    if len(changes) > MOST_CHANGES:
+        since = changes.pop()["committed_at"]
+        truncated = True
+    changed = {_identity(change["item"]) for change in changes}
+    unchanged = [
+        item
+        for item in views.state.endpoints(Selection(key.namespace, key.name))
+        if address in {None, item["address"]} and _identity(item) not in changed
+    ]
+    clusters = {change["origin"] for change in changes} | {item["cluster"] for item in unchanged}
+    routes, verdicts = views.explanations.timelines(key)
+    return {
+        "items": changes[::-1],
+        "unchanged": unchanged[:_MOST_UNCHANGED],
+        "unchanged_total": len(unchanged),
+        "decisions": [row for row in views.operations.history() if _affects(row, key, clusters)],
+        "since": since,
+        "truncated": truncated,
+        "routes": routes,
+        "verdicts": verdicts,
+    }
+
+
+def _identity(item: EndpointItem) -> tuple[str, ...]:
+    return item["cluster"], item["address"], str(item["ports"])
+
+
+def _affects(decision: FormerDecision, key: ServiceKey, clusters: set[str]) -> bool:
+    """If the endpoints' cluster is unknown, any change of membership may be the reason."""
+    if decision["service"] not in {None, str(key)}:
+        return False
+    if not clusters:
+        return decision["kind"] == MEMBER or decision["service"] is not None
+    return decision["cluster"] is None or decision["cluster"] in clusters

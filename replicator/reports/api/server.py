@@ -8,9 +8,11 @@ nothing but opens connections, so it is guarded like them. All errors share one 
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from ipaddress import ip_address
+from math import inf
 from typing import Any
 
 from aiohttp import web
@@ -21,7 +23,13 @@ from clusters.model import ServiceKey
 from clusters.runtime.problem import Code, Problem
 from crdt.stamp import is_label
 from replicator.address import Address, TcpAddress, host_header_is_loopback, is_loopback
-from replicator.errors import ConfigError, InputError, NotFoundError, ReplicatorError
+from replicator.errors import (
+    CheckFailedError,
+    ConfigError,
+    InputError,
+    NotFoundError,
+    ReplicatorError,
+)
 from replicator.formats import Json
 from replicator.formats.decisions import Released, ReleaseOrder, SignedDecision, TakenDecision
 from replicator.formats.endpoints import ChangeEvent
@@ -34,7 +42,6 @@ from replicator.reports.api.causes import Causes, causes
 from replicator.reports.api.listeners import Site
 from replicator.reports.api.new_clusters import similar_cluster
 from replicator.reports.api.openapi import JSON, Operation, describe, of_query
-from replicator.reports.api.probe_limiter import ProbeLimiter
 from replicator.reports.api.queries import AT, CONFIRMED, QUERIES, SELECTION, Queries, encoded, read
 from replicator.reports.api.rows import Rows
 from replicator.reports.api.views import AgentViews, Selection
@@ -54,6 +61,35 @@ Handler = Callable[[web.Request], Awaitable[web.Response]]
 
 _GRACE_SECONDS = 2.0
 _HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
+MOST_PENDING_PROBES = 4
+PROBE_PAUSE_SECONDS = 0.5
+
+
+class ProbeLimiter:
+    """Admits one probe request at a time, with a pause between requests and a short queue."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+        self._pending = 0
+        self._next_at = -inf
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        """Wait for the caller's turn, or raise ``probe_busy`` if the queue is full."""
+        if self._pending >= MOST_PENDING_PROBES:
+            message = f"the agent already has {MOST_PENDING_PROBES} probe requests to serve"
+            raise CheckFailedError(message, cure="probe one service at a time", code="probe_busy")
+        loop = asyncio.get_running_loop()
+        self._pending += 1
+        try:
+            async with self._lock:
+                await asyncio.sleep(max(0.0, self._next_at - loop.time()))
+                try:
+                    yield
+                finally:
+                    self._next_at = loop.time() + PROBE_PAUSE_SECONDS
+        finally:
+            self._pending -= 1
 
 
 def error_response(

@@ -13,7 +13,8 @@ from replicator.failover.controllers.service_view import ServiceView
 from replicator.failover.probing.prober import Prober
 from replicator.failover.routing.applicability import moves_local_clients
 from replicator.failover.routing.decide import route
-from replicator.failover.routing.demands import ready_pods
+from replicator.failover.routing.demands import ready_by_family, ready_pods
+from replicator.failover.routing.doubts import Doubts
 from replicator.failover.routing.impact import (
     Effect,
     effect_of,
@@ -32,17 +33,18 @@ from replicator.formats.impact import (
     SELECTOR_CAUSE,
     WEIGHT,
     DrainProgress,
+    FamilyDoubt,
     Impact,
     ImpactRow,
     WhatIf,
 )
+from replicator.formats.routing import FamilyState
 from replicator.gossip.origins import decisions
 from replicator.gossip.origins.decisions import FULL_WEIGHT, Traffic, subject_of
 from replicator.gossip.replication.decisions import Decisions
 from replicator.reports.diagnosis.undrain_advice import SWITCH_OVER
 from replicator.reports.views.drain_obstacles import is_shadowed, obstacle
 from replicator.reports.views.member_routes import answering_members
-from replicator.reports.views.probe_doubts import ProbeDoubts
 from replicator.reports.views.probed_ports import doubts_of
 from replicator.reports.views.unverified_families import UnverifiedFamilies
 
@@ -54,6 +56,57 @@ _MEMBERS = (
     "members, as Kafka's do, stay; only traffic through a second Service of those pods moves"
 )
 _MOVING = frozenset({Effect.MOVED, Effect.BELOW_MIN_READY})
+_FAILING_FAMILY = {FamilyState.NEVER_ACCEPTED, FamilyState.PORT_NEVER_ACCEPTED}
+
+
+@dataclass(frozen=True, slots=True)
+class _ProbeDoubts:
+    """The probe results at the time of one prediction."""
+
+    doubts: Doubts
+    families: UnverifiedFamilies | None
+
+    def add_to(self, row: ImpactRow, inputs: Inputs, after: Route) -> None:
+        """Add the failing probes and the unverified IP families of the route after a change."""
+        # A service that is lost has no cluster afterwards, but its last resort explains the loss.
+        for cluster in after.active:
+            fails = self._fails_probes(cluster, after)
+            states = self._unverified(cluster, inputs, after)
+            if fails or not _FAILING_FAMILY.isdisjoint(states.values()):
+                row.setdefault("failing_probes", []).append(cluster)
+            for family, state in states.items():
+                doubt = FamilyDoubt(
+                    cluster=cluster, family=family, state=state.value, other_failures=fails
+                )
+                row.setdefault("unverified_families", []).append(doubt)
+
+    def _fails_probes(self, cluster: str, after: Route) -> bool:
+        if after.clusters[cluster].unreachable_nodes:
+            return True
+        if self.families and after.key in self.families.cannot_probe(cluster):
+            return False
+        return bool(self.doubts.about(cluster, after.key))
+
+    def add_unfit_backups(self, row: ImpactRow, leaving: str, before: Route, after: Route) -> None:
+        """Mark a row whose clients move to where probes say that they would do worse."""
+        if self.doubts.never_accepted(leaving, after.key):
+            return  # Probes that are blocked wherever clients go prove nothing.
+        fit = self.doubts.fit(after.key, after.active, before.active)
+        unfit = set(after.active) - fit
+        # Beside a fit cluster, one that the clients use already makes nothing worse.
+        if unfit.difference(before.active) or not fit:
+            row["no_backup"] = True
+            row["failing_probes"] = sorted(unfit.union(row.get("failing_probes", ())))
+
+    def _unverified(self, cluster: str, inputs: Inputs, after: Route) -> dict[str, FamilyState]:
+        """Leave out a family whose clients go elsewhere, as each has its own route."""
+        states = self.families.of_service(cluster, after.key) if self.families else ()
+        return {
+            family: state
+            for family, state in states
+            if not inputs.families or family in inputs.families
+            if family in ready_by_family(after.clusters[cluster].endpoints)
+        }
 
 
 def _is_meant_to_move(what: WhatIf, view: ServiceView, output: Output) -> bool:
@@ -98,7 +151,7 @@ class DrainViews:
         if local and what.scenario == OUTAGE:
             keys = []  # the clients go down with their cluster
         path = router.reported_path(what.cluster)
-        doubts = ProbeDoubts(doubts_of(router, self.prober), self.families())
+        doubts = _ProbeDoubts(doubts_of(router, self.prober), self.families())
         return {
             "items": [row for key in keys for row in self._prediction(what, key, doubts)],
             "next": str(keys[-1]) if len(keys) == PAGE else None,
@@ -107,7 +160,7 @@ class DrainViews:
 
     def leaves_clients(self, what: WhatIf, key: ServiceKey) -> bool:
         """Whether clients of a service would stay, apart from those that dial members."""
-        doubts = ProbeDoubts(doubts_of(self.imports.router, self.prober), None)
+        doubts = _ProbeDoubts(doubts_of(self.imports.router, self.prober), None)
         for row in self._prediction(what, key, doubts):
             keeps_members = bool(row.get("members")) and not row.get("members_lose_names")
             is_immovable = row["effect"] == Effect.IMMOVABLE and not keeps_members
@@ -115,7 +168,7 @@ class DrainViews:
                 return True
         return False
 
-    def _prediction(self, what: WhatIf, key: ServiceKey, doubts: ProbeDoubts) -> list[ImpactRow]:
+    def _prediction(self, what: WhatIf, key: ServiceKey, doubts: _ProbeDoubts) -> list[ImpactRow]:
         """Return the rows of a service. One that meets a bug cannot be expected to move."""
         rows = self.imports.router.defects.attempt(
             "predicting", key, lambda: [*self._rows(what, key, doubts)]
@@ -137,7 +190,7 @@ class DrainViews:
             }
         ]
 
-    def _rows(self, what: WhatIf, key: ServiceKey, doubts: ProbeDoubts) -> Iterator[ImpactRow]:
+    def _rows(self, what: WhatIf, key: ServiceKey, doubts: _ProbeDoubts) -> Iterator[ImpactRow]:
         imports = self.imports
         router = imports.router
         inventory = imports.inventory
@@ -216,7 +269,7 @@ class DrainViews:
         yield row
 
     def _row(
-        self, what: WhatIf, view: ServiceView, output: Output, doubts: ProbeDoubts
+        self, what: WhatIf, view: ServiceView, output: Output, doubts: _ProbeDoubts
     ) -> ImpactRow | None:
         cluster = what.cluster
         if not _is_meant_to_move(what, view, output):

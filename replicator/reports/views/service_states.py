@@ -18,10 +18,11 @@ on another port or in another cluster, or it has failed over to them.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Generator, Hashable, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
+from typing import NamedTuple
 
 from clusters.model import ServiceKey
 from clusters.policy import Affinity
@@ -32,9 +33,9 @@ from replicator.failover.routing.faults import has_fault
 from replicator.failover.routing.impact import needed_clusters
 from replicator.failover.routing.model import Cause, Reason, Route, RouteOutcome, Summary
 from replicator.failover.routing.uses import Use
+from replicator.formats.traces import MAX_TRACED
 from replicator.reports.diagnosis.steps import Step, Trace
 from replicator.reports.views.service_facts import FactReader
-from replicator.reports.views.trace_turns import TraceTurns
 from replicator.reports.views.traces import Survey, failover_obstacle, trace_of
 
 MAX_NAMED = 1000
@@ -45,6 +46,51 @@ _IN_NO_POD = frozenset({Step.PORTS, Step.FAMILY})
 """No listed pod has the port or the IP family."""
 _DECLARED_IN_VAIN = _IN_NO_POD | {Step.NO_PODS, Step.NOT_READY}
 """Why a port or an IP family can lack endpoints at all times, in which case nobody uses it."""
+_MAX_NEW_TRACES = 1000
+"""How many services with new symptoms one scrape traces."""
+_SYMPTOMS_PER_STEP = 50
+
+
+class _TraceResult[State](NamedTuple):
+    symptoms: Hashable
+    state: State | None
+
+
+class _TraceTurns[State]:
+    """Remembers what each service's last trace found, for as long as it needs one.
+
+    A trace routes its service again, which is too slow to repeat for every service in every scrape.
+    """
+
+    def __init__(self) -> None:
+        self._results: dict[ServiceKey, _TraceResult[State]] = {}
+        """Oldest first."""
+
+    def forget(self, key: ServiceKey) -> None:
+        """Trace a service as if its symptoms were new."""
+        self._results.pop(key, None)
+
+    def states(
+        self,
+        survey: Survey,
+        keys: Collection[ServiceKey],
+        trace: Callable[[ServiceKey], State | None],
+    ) -> Generator[None, None, dict[ServiceKey, State | None]]:
+        """Trace the ``keys`` with new symptoms and the oldest others, in short steps."""
+        symptoms: dict[ServiceKey, Hashable] = {}
+        for number, key in enumerate(keys, 1):
+            symptoms[key] = survey.symptoms(key)
+            if number % _SYMPTOMS_PER_STEP == 0:
+                yield
+        results = {key: result for key, result in self._results.items() if key in symptoms}
+        unchanged = [key for key, result in results.items() if result.symptoms == symptoms[key]]
+        changed = survey.varied(symptoms.keys() - unchanged, _MAX_NEW_TRACES, symptoms)
+        for key in (*changed, *unchanged[:MAX_TRACED]):
+            results.pop(key, None)
+            results[key] = _TraceResult(symptoms[key], trace(key))
+            yield
+        self._results = results
+        return {key: result.state for key, result in results.items()}
 
 
 class ServiceState(StrEnum):
@@ -83,8 +129,8 @@ class ScrapeMemory:
 
     Deleted pods no longer show that they lacked them too.
     """
-    outages: TraceTurns[ServiceState] = field(default_factory=TraceTurns)
-    failovers: TraceTurns[ServiceState] = field(default_factory=TraceTurns)
+    outages: _TraceTurns[ServiceState] = field(default_factory=_TraceTurns)
+    failovers: _TraceTurns[ServiceState] = field(default_factory=_TraceTurns)
 
 
 class ServiceStates:

@@ -16,10 +16,10 @@ from dataclasses import replace
 from clusters.names import reference
 from clusters.reading.catalog import KINDS, ServiceCatalog
 from replicator.dataplane.xds.resources import render
-from replicator.failover.controllers.node_index import NodeIndex
 from replicator.failover.controllers.own_slices import OwnSlices
 from replicator.failover.controllers.probe_source import ProbeSource
 from replicator.failover.controllers.renderers import ObjectRenderer, RoutedService
+from replicator.failover.controllers.router import NodeIndex
 from replicator.failover.routing.model import Output
 from testbed.world.readers import XdsClient
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from replicator.cli.console.kuberc import kuberc_options
+from replicator.cli.console.cluster_access import kuberc_options
 
 POLICY = {
     "apiVersion": "kubectl.config.k8s.io/v1beta1",

@@ -10,7 +10,7 @@ from clusters.model import Endpoint, ExportedService, Port
 from replicator.errors import CheckFailedError
 from replicator.failover.probing.prober import Scope
 from replicator.failover.probing.reachability import Result
-from replicator.reports.api.probe_limiter import MOST_PENDING, PAUSE_SECONDS, ProbeLimiter
+from replicator.reports.api.server import MOST_PENDING_PROBES, PROBE_PAUSE_SECONDS, ProbeLimiter
 from replicator.reports.views.explain_probe import MOST_CONCURRENT, probe_service, sample
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.clusters.makers import CART
@@ -160,8 +160,8 @@ async def test_probe_requests_are_rate_limited_and_rejected_when_the_queue_is_fu
             return loop.time()
 
     *times, error = await asyncio.gather(
-        *(request() for _ in range(MOST_PENDING + 1)), return_exceptions=True
+        *(request() for _ in range(MOST_PENDING_PROBES + 1)), return_exceptions=True
     )
     assert isinstance(error, CheckFailedError)
-    assert times[-1] - times[0] == pytest.approx((MOST_PENDING - 1) * PAUSE_SECONDS)
+    assert times[-1] - times[0] == pytest.approx((MOST_PENDING_PROBES - 1) * PROBE_PAUSE_SECONDS)
     assert await request() > times[-1]

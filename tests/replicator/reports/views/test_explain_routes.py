@@ -6,9 +6,8 @@ import pytest
 
 from clusters.model import Endpoint, Port
 from replicator.failover.probing.saved_state import UNANSWERED
-from replicator.failover.routing.acquaintance import Acquaintance
 from replicator.failover.routing.model import DataPath, Loss, Reachability
-from replicator.failover.routing.staleness import Policy, Rule
+from replicator.failover.routing.staleness import Acquaintance, Policy, Rule
 from replicator.gossip.origins.decisions import Subject
 from replicator.reports.diagnosis.findings import assess
 from replicator.reports.views.explain_routes import ServiceRoutes
