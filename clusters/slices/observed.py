@@ -6,7 +6,7 @@ and annotations from other controllers are ignored.
 """
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from operator import attrgetter
@@ -264,3 +264,9 @@ def _read_unit(
         target_ref=read_target_ref(entry.get("targetRef")),
         node=None if is_stray_node else node,
     )
+
+
+def slices_by_name(objects: Iterable[Manifest]) -> dict[str, Manifest]:
+    """Return the EndpointSlices among the objects of one service."""
+    slices = (manifest for manifest in objects if manifest["kind"] == "EndpointSlice")
+    return {manifest["metadata"]["name"]: manifest for manifest in slices}

@@ -114,18 +114,6 @@ class _Group:
     belonging: SliceOwner
 
 
-def plan(
-    key: ServiceKey,
-    remote: Mapping[str, Collection[Endpoint]],
-    observed: Sequence[Manifest],
-    *,
-    deletable: Callable[[str], bool],
-    limit: int = ENDPOINTS,
-) -> list[SliceChange]:
-    """Call :func:`full_plan` and return only the writes."""
-    return list(full_plan(key, remote, observed, deletable=deletable, limit=limit).changes)
-
-
 def full_plan(
     key: ServiceKey,
     remote: Mapping[str, Collection[Endpoint]],

@@ -46,11 +46,8 @@ _CURRENT: ContextVar[Activity | None] = ContextVar("activity", default=None)
 @contextmanager
 def counting(activity: Activity | None) -> Iterator[None]:
     """Add what runs in this context to ``activity``; None suspends the counting."""
-    token = _CURRENT.set(activity)
-    try:
+    with _CURRENT.set(activity):
         yield
-    finally:
-        _CURRENT.reset(token)
 
 
 def count_schedule() -> None:

@@ -10,11 +10,8 @@ _DOUBTS: ContextVar[list[str] | None] = ContextVar("doubts", default=None)
 @contextmanager
 def noting(doubts: list[str]) -> Iterator[None]:
     """Add a warning to the empty list ``doubts`` at the first doubtful result in this context."""
-    token = _DOUBTS.set(doubts)
-    try:
+    with _DOUBTS.set(doubts):
         yield
-    finally:
-        _DOUBTS.reset(token)
 
 
 def holds(result: object) -> bool:

@@ -17,7 +17,7 @@ from clusters.runtime.clock import Clock, SystemClock
 from clusters.runtime.threads import use_daemon_threads
 from replicator.agent.heap import COLLECT_AFTER, keep_trimmed
 from replicator.agent.log import log_to_stderr
-from replicator.cli.console.options import PATH, ValueChoice, agent_option
+from replicator.cli.console.options import PATH, agent_option, output_option
 from replicator.cli.console.output import (
     DocumentFormat,
     ReportFormat,
@@ -203,13 +203,7 @@ def _warn_of_ignored_inputs(config: Config) -> None:
 
 @click.command()
 @click.argument("file", type=PATH, help="The agent.yaml to validate.")
-@click.option(
-    "--output",
-    "-o",
-    type=ValueChoice(ReportFormat),
-    default=ReportFormat.TABLE.value,
-    help="Output format.",
-)
+@output_option(ReportFormat.TABLE)
 def check_config(file: Path, output: ReportFormat) -> None:
     """Validate a configuration, its environment overrides, source directory and certificate.
 
@@ -235,13 +229,7 @@ def check_config(file: Path, output: ReportFormat) -> None:
 
 @click.command()
 @agent_option
-@click.option(
-    "--output",
-    "-o",
-    type=ValueChoice(DocumentFormat),
-    default=DocumentFormat.YAML.value,
-    help="Output format.",
-)
+@output_option(DocumentFormat.YAML)
 def show_config(agent: str, output: DocumentFormat) -> None:
     """Show a running agent's effective configuration.
 

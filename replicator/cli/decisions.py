@@ -6,8 +6,9 @@ others. The output shows the resulting state at that agent.
 
 import sys
 import time
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
+from functools import wraps
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -90,6 +91,17 @@ for_option = click.option(
     help="Expire after this long, such as 30m. By default, a decision expires a day after "
     "the operator's certificate.",
 )
+
+
+def _decision_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that all decisions share, which ``command`` receives as ``options``."""
+
+    @wraps(command)
+    def with_options(**given: Any) -> None:  # noqa: ANN401 - Click's parsed values
+        options = Options(*(given.pop(name) for name in Options._fields))
+        command(options=options, **given)
+
+    return agent_option(format_option(operator_option(reason_option(for_option(with_options)))))
 
 
 def _expiry(response: DecisionResult) -> str:
@@ -193,24 +205,10 @@ def _check_removal(agent: str, cluster: str, output: Format) -> None:
 
 @click.command()
 @cluster_argument
-@agent_option
-@format_option
-@operator_option
-@reason_option
-@for_option
+@_decision_options
 @yes_option
 @click.option("--dry-run", is_flag=True, help="Only check that nothing depends on the cluster.")
-def forget(  # noqa: PLR0913 - the options of a command
-    *,
-    cluster: str,
-    agent: str,
-    output: Format,
-    operator: str | None,
-    reason: str,
-    duration: str | None,
-    yes: bool,
-    dry_run: bool,
-) -> None:
+def forget(*, cluster: str, options: Options, yes: bool, dry_run: bool) -> None:
     """Remove a cluster from the clusterset.
 
     Every agent deletes the cluster's endpoints and rejects it until you run `replicator admit`.
@@ -221,20 +219,19 @@ def forget(  # noqa: PLR0913 - the options of a command
     """
     subject_of(MEMBER, cluster, None)
     if dry_run:
-        _check_removal(agent, cluster, output)
+        _check_removal(options.agent, cluster, options.output)
         return
     if not yes and not sys.stdin.isatty():
         message = f"forgetting {cluster} needs confirmation, but standard input is not a terminal"
         raise InputError(message, cure="pass --yes")
-    notes = _names_lost_with(agent, cluster)
+    notes = _names_lost_with(options.agent, cluster)
     for note in notes:
         warn(f"warning: {note}")
     if not yes:
         click.confirm(f"Forget {cluster} everywhere?", abort=True, err=True)
-    options = Options(agent, operator, reason, duration, output)
     outcome = submit(MEMBER, cluster, None, FORGOTTEN, options)
     silence = f"silence ReplicatorNoLeader for local_cluster={cluster} for a day"
-    if output not in PEOPLE:
+    if options.output not in PEOPLE:
         outcome.response["notes"] += notes
     outcome.response["notes"].append(
         f"if one Prometheus scrapes several clusters, {silence} when its agents stop"
@@ -244,22 +241,9 @@ def forget(  # noqa: PLR0913 - the options of a command
 
 @click.command()
 @cluster_argument
-@agent_option
-@format_option
-@operator_option
-@reason_option
-@for_option
+@_decision_options
 @yes_option
-def admit(
-    *,
-    cluster: str,
-    agent: str,
-    output: Format,
-    operator: str | None,
-    reason: str,
-    duration: str | None,
-    yes: bool,
-) -> None:
+def admit(*, cluster: str, options: Options, yes: bool) -> None:
     """Allow a forgotten cluster to rejoin, or announce a new one.
 
     A forgotten cluster's earlier state is not restored. A new cluster needs this command only if
@@ -269,13 +253,12 @@ def admit(
     terminal, and otherwise with --yes.
     """
     subject_of(MEMBER, cluster, None)
-    rows = connect(agent).items
+    rows = connect(options.agent).items
     if not yes and (similar := similar_cluster(cluster, rows("clusters"), rows("decisions"))):
         if not sys.stdin.isatty():
             cure = f"did you mean {similar}? To admit {cluster} as a new cluster, pass --yes"
             raise InputError(f"no cluster {cluster} is known", cure=cure, code="unknown_cluster")
         click.confirm(f"Admit {cluster} as a new cluster beside {similar}?", abort=True, err=True)
-    options = Options(agent, operator, reason, duration, output)
     outcome = submit(MEMBER, cluster, None, ADMITTED, options)
     still = [row for row in outcome.before if row["kind"] != MEMBER]
     _show(outcome, f"{cluster} is admitted", options, still)
@@ -284,11 +267,7 @@ def admit(
 @click.command()
 @cluster_argument
 @service_option
-@agent_option
-@format_option
-@operator_option
-@reason_option
-@for_option
+@_decision_options
 @click.option(
     "--last", is_flag=True, help="Drain even if clients then have no endpoints, and fail."
 )
@@ -309,11 +288,7 @@ def drain(  # noqa: PLR0913 - the options of a command
     *,
     cluster: str,
     service: str | None,
-    agent: str,
-    output: Format,
-    operator: str | None,
-    reason: str,
-    duration: str | None,
+    options: Options,
     last: bool,
     evacuate: bool,
     dry_run: bool,
@@ -340,9 +315,8 @@ def drain(  # noqa: PLR0913 - the options of a command
             message = f"--wait would time out after {timeout}, before any connection is closed"
             raise InputError(message, cure="raise --timeout above --close-connections-after")
     if dry_run:
-        report(ctx, agent, what, output)
+        report(ctx, options.agent, what, options.output)
         return
-    options = Options(agent, operator, reason, duration, output)
     setting = DRAINED_LAST if last else DRAINED
     outcome = submit(
         DRAIN,
@@ -358,10 +332,10 @@ def drain(  # noqa: PLR0913 - the options of a command
     delayed = close_connections_after is not None
     closed = True
     if wait:
-        closed = _wait(result, agent, spared, seconds, delayed=delayed)
+        closed = _wait(result, options.agent, spared, seconds, delayed=delayed)
     else:
-        result["notes"] += drain_connections.forecast(agent, spared, delayed=delayed)
-    impact = _check_moves(ctx, result, agent, what)
+        result["notes"] += drain_connections.forecast(options.agent, spared, delayed=delayed)
+    impact = _check_moves(ctx, result, options.agent, what)
     heading = _heading(what, result, impact, closed=closed)
     if not wait:
         _show(outcome, heading, options)
@@ -407,26 +381,12 @@ def _wait(
 @click.command()
 @cluster_argument
 @service_option
-@agent_option
-@format_option
-@operator_option
-@reason_option
-@for_option
-def undrain(
-    *,
-    cluster: str,
-    service: str | None,
-    agent: str,
-    output: Format,
-    operator: str | None,
-    reason: str,
-    duration: str | None,
-) -> None:
+@_decision_options
+def undrain(*, cluster: str, service: str | None, options: Options) -> None:
     """End a drain or an evacuation.
 
     A drain of one service and a drain of the whole cluster must be ended separately.
     """
-    options = Options(agent, operator, reason, duration, output)
     outcome = submit(DRAIN, cluster, service, UNDRAINED, options)
     drains = [row for row in outcome.before if row["kind"] == DRAIN]
     still = [row for row in drains if row["service"] != service]
@@ -459,32 +419,18 @@ def _remaining_weights(decisions: Sequence[DecisionRow], service: str | None) ->
     help="Percentage of ready endpoints to use, from 0 to 100, such as 25 or 25%.",
 )
 @service_option
-@agent_option
-@format_option
-@operator_option
-@reason_option
-@for_option
+@_decision_options
 @click.pass_context
-def weight(  # noqa: PLR0913 - the options of a command
-    ctx: click.Context,
-    *,
-    cluster: str,
-    percent: int,
-    service: str | None,
-    agent: str,
-    output: Format,
-    operator: str | None,
-    reason: str,
-    duration: str | None,
+def weight(
+    ctx: click.Context, *, cluster: str, percent: int, service: str | None, options: Options
 ) -> None:
     """Reduce traffic from other clusters by using only a percentage of a cluster's endpoints.
 
     Lists the services whose clients cannot be moved.
     """
-    options = Options(agent, operator, reason, duration, output)
     outcome = submit(WEIGHT, cluster, service, percent, options)
     if percent < FULL_WEIGHT:
-        _check_moves(ctx, outcome.response, agent, WhatIf(cluster, WEIGHT, service or ""))
+        _check_moves(ctx, outcome.response, options.agent, WhatIf(cluster, WEIGHT, service or ""))
     _show(outcome, f"{cluster} has a weight of {percent}%", options)
 
 
@@ -495,26 +441,12 @@ def _stale_policies(_ctx: click.Context, _parameter: click.Parameter, typed: str
 @click.command()
 @click.argument("policy", shell_complete=_stale_policies, help=", ".join(STALE_POLICIES))
 @service_option
-@agent_option
-@format_option
-@operator_option
-@reason_option
-@for_option
-def stale(
-    *,
-    policy: str,
-    service: str | None,
-    agent: str,
-    output: Format,
-    operator: str | None,
-    reason: str,
-    duration: str | None,
-) -> None:
+@_decision_options
+def stale(*, policy: str, service: str | None, options: Options) -> None:
     """Set how all clusters treat the endpoints of a cluster that stops sending updates."""
     if policy not in SETTINGS[STALE]:
         message = f"unknown stale policy {policy[:40]!r}"
         raise InputError(message, cure=f"choose {', '.join(STALE_POLICIES)}")
-    options = Options(agent, operator, reason, duration, output)
     outcome = submit(STALE, None, service, policy, options)
     if policy == "withdraw":
         outcome.response["notes"].append(_WITHDRAWAL_TAKES_NAMES)

@@ -27,7 +27,6 @@ class Confirmations:
         self.relay = next(iter(clusters), "")
         self.waiting = dict.fromkeys(clusters, "")
         """What each awaited cluster has yet to do; empty until it has been queried."""
-        self._drain = drain
         self._remaining = set(clusters) - {self.relay, drain["cluster"]}
         self._has_spread = not self._remaining or not self._remaining.isdisjoint(drain["told"])
         self._responded = set[str]()

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from replicator.cli.console.options import PATH, ValueChoice
+from replicator.cli.console.options import PATH, output_option
 from replicator.cli.console.output import ReportFormat, emit, say, warn
 from replicator.errors import CheckFailedError, InputError
 from replicator.gossip.transport.certificate_authority import (
@@ -136,13 +136,7 @@ def _print_report(report: CertificateReport, now: datetime) -> None:
     metavar="FILE",
     help="Trust bundle. Defaults to ca.crt next to the certificate.",
 )
-@click.option(
-    "--output",
-    "-o",
-    type=ValueChoice(ReportFormat),
-    default=ReportFormat.TABLE.value,
-    help="Output format.",
-)
+@output_option(ReportFormat.TABLE)
 def check_files(file: Path, key: Path | None, bundle: Path | None, output: ReportFormat) -> None:
     """Check a certificate or trust bundle.
 

@@ -12,7 +12,7 @@ from clusters.runtime.json_values import mapping
 from replicator.cli.console import tables as c
 from replicator.cli.console.caveats import silent_clusters
 from replicator.cli.console.garbage import collection_paused
-from replicator.cli.console.options import ValueChoice, agent_option, format_option
+from replicator.cli.console.options import agent_option, format_option, output_option
 from replicator.cli.console.output import (
     PEOPLE,
     STDIN,
@@ -41,13 +41,7 @@ from replicator.gossip.transport.pem import parse_certificates
 from replicator.units import plural
 
 file_argument = click.argument("file", help="A snapshot; - is stdin.")
-document_option = click.option(
-    "--output",
-    "-o",
-    type=ValueChoice(DocumentFormat),
-    default=DocumentFormat.JSON.value,
-    help="Output format.",
-)
+document_option = output_option(DocumentFormat.JSON)
 
 _ORIGINS = (
     c.field("CLUSTER", "cluster"),

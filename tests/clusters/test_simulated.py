@@ -13,8 +13,8 @@ from clusters.addresses import canonical, numeric_key
 from clusters.errors import WriteError
 from clusters.model import ChangeOp, Endpoint, LocalService, ServiceKey, SliceChange
 from clusters.simulated import SimulatedCluster
-from clusters.slices.plan import plan
 from tests.support.clock import FakeClock
+from tests.support.slice_writes import plan
 
 CART = ServiceKey("shop", "cart")
 Trace = list[tuple[float, ServiceKey, LocalService]]

@@ -14,11 +14,11 @@ from clusters.base import Cluster
 from clusters.errors import WriteError
 from clusters.model import ChangeOp, Endpoint, LocalService, Port, ServiceKey, SliceChange
 from clusters.names import LABEL_MANAGED_BY, LABEL_SERVICE, LABEL_SOURCE_CLUSTER
-from clusters.slices.plan import plan
 from tests.contract.directory_harness import directory
 from tests.contract.kubernetes_harness import kubernetes
 from tests.contract.simulated_harness import simulated
 from tests.support.scripted_api import eventually
+from tests.support.slice_writes import plan
 
 CART = ServiceKey("shop", "cart")
 LEDGER = ServiceKey("shop", "ledger")

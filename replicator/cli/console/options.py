@@ -1,6 +1,7 @@
 """The options and parameter types that several commands share."""
 
 import math
+from collections.abc import Callable
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, override
@@ -50,6 +51,14 @@ def known_clusters(ctx: click.Context, _: click.Parameter, typed: str) -> list[s
     return [name for row in rows if (name := str(row["cluster"])).startswith(typed)]
 
 
+def output_option[F: Callable[..., object]](default: StrEnum) -> Callable[[F], F]:
+    """Return ``--output``, which accepts the members of the enumeration that has ``default``."""
+    choices = ValueChoice(type(default))
+    return click.option(
+        "--output", "-o", type=choices, default=default.value, help="Output format."
+    )
+
+
 agent_option = click.option(
     "--agent",
     default=DEFAULT_AGENT,
@@ -64,9 +73,7 @@ at_option = click.option(
     shell_complete=known_clusters,
     help="Forward the query to this cluster's agent.",
 )
-format_option = click.option(
-    "--output", "-o", type=ValueChoice(Format), default=Format.TABLE.value, help="Output format."
-)
+format_option = output_option(Format.TABLE)
 watch_option = click.option("--watch", "-w", is_flag=True, help="Keep updating until Ctrl-C.")
 interval_option = click.option(
     "--interval",

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from clusters.model import ChangeOp, Manifest, SliceChange
 from clusters.names import LABEL_SERVICE, texts
+from clusters.slices.observed import slices_by_name
 from replicator.failover.controllers.own_slices import ready_addresses, serving_addresses
 
 GRACE_SECONDS = 30.0
@@ -26,11 +27,7 @@ def guarded(
     """
     if not change.is_barrier and any(write.is_barrier for write in failed):
         return None  # Two writers would be worse than a gap.
-    slices = {
-        manifest["metadata"]["name"]: manifest
-        for manifest in owned
-        if manifest["kind"] == "EndpointSlice"
-    }
+    slices = slices_by_name(owned)
     current = slices.pop(change.name, None)
     if current is None or change.kind != "EndpointSlice":
         return change

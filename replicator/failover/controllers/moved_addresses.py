@@ -16,6 +16,7 @@ from operator import itemgetter
 from clusters.model import ChangeOp, Manifest, SliceChange
 from clusters.names import ANNOTATION_MOVING, LABEL_PROXIED, text_of, texts
 from clusters.reading.pod_addresses import entries_of
+from clusters.slices.observed import slices_by_name
 
 
 def with_moves_marked(
@@ -23,11 +24,7 @@ def with_moves_marked(
 ) -> Sequence[SliceChange]:
     """Amend a service's writes so that each slice which keeps a leaving address is written last."""
     writes = {change.name: change for change in changes if change.kind == "EndpointSlice"}
-    current = {
-        manifest["metadata"]["name"]: manifest
-        for manifest in owned
-        if manifest["kind"] == "EndpointSlice"
-    }
+    current = slices_by_name(owned)
     planned = current | {
         name: {} if write.op is ChangeOp.DELETE else write.manifest
         for name, write in writes.items()

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from clusters.model import ChangeOp, Endpoint, Manifest, SliceChange, is_proxy_fallback
 from clusters.names import is_of_global_service, source_cluster_of
+from clusters.slices.observed import slices_by_name
 from replicator.failover.controllers.gap_guard import Audience, audience
 from replicator.failover.controllers.own_slices import ready_addresses, serving_addresses
 from replicator.failover.routing.model import Output
@@ -37,11 +38,7 @@ class Switches(NamedTuple):
 
 def switches(changes: Iterable[SliceChange], owned: Sequence[Manifest]) -> Switches:
     """Return what ``changes`` do to the endpoints in a service's ``owned`` objects."""
-    slices = {
-        manifest["metadata"]["name"]: manifest
-        for manifest in owned
-        if manifest["kind"] == "EndpointSlice"
-    }
+    slices = slices_by_name(owned)
     switched = Switches(set(), set())
     for change in changes:
         if change.kind == "EndpointSlice":

@@ -142,16 +142,8 @@ class CertificateSigner:
     def __init__(self, key: PrivateKey, chain: Sequence[bytes]) -> None:
         """Use ``key``, whose certificate is ``chain[0]`` (DER)."""
         self._key = key
-        self._chain = tuple(chain)
-        self._key_id = key_id_of(self._chain[0])
-
-    @property
-    def chain(self) -> tuple[bytes, ...]:
-        return self._chain
-
-    @property
-    def key_id(self) -> bytes:
-        return self._key_id
+        self.chain = tuple(chain)
+        self.key_id = key_id_of(self.chain[0])
 
     def sign(self, data: bytes) -> bytes:
         if isinstance(self._key, rsa.RSAPrivateKey):

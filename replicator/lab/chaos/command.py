@@ -11,7 +11,7 @@ import click
 
 from clusters.runtime.clock import SystemClock
 from replicator.cli.console.cluster_access import NAMESPACE
-from replicator.cli.console.options import PATH, ValueChoice
+from replicator.cli.console.options import PATH, ValueChoice, output_option
 from replicator.cli.console.output import SummaryFormat, emit, render, say, shown_name, table, warn
 from replicator.errors import CheckFailedError, InputError
 from replicator.lab.chaos.ci_reports import junit, sarif
@@ -91,13 +91,7 @@ def _files(report: dict[str, Any]) -> Iterator[tuple[str, str]]:
 @click.option(
     "--namespace", "-n", default=NAMESPACE, metavar="NAME", help="Namespace of the agent pods."
 )
-@click.option(
-    "--output",
-    "-o",
-    type=ValueChoice(SummaryFormat),
-    default=SummaryFormat.TABLE.value,
-    help="Output format.",
-)
+@output_option(SummaryFormat.TABLE)
 @click.option(
     "--report",
     type=PATH,

@@ -2,7 +2,6 @@
 
 import sys
 import textwrap
-from types import TracebackType
 from typing import Self, TextIO
 
 from rich.console import Console
@@ -29,12 +28,7 @@ class Screen:
             self._live.start()
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         if self._live is not None:
             self._live.stop()
             self._live = None

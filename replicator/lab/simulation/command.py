@@ -9,7 +9,7 @@ from typing import Any, TextIO
 
 import click
 
-from replicator.cli.console.options import PATH, NumberRange, ValueChoice
+from replicator.cli.console.options import PATH, NumberRange, output_option
 from replicator.cli.console.output import SummaryFormat, emit, read_file, say, table, write_file
 from replicator.errors import CheckFailedError, InputError
 from replicator.lab.simulation.plan import Plan, Shape, faults_of, load, make_plan, numbers_of
@@ -196,13 +196,7 @@ def _only(only: str | None, drop: str | None, plan: Plan) -> tuple[int, ...] | N
 )
 @click.option("--trace", type=PATH, metavar="FILE", help="Write every event of the run.")
 @click.option("--shrink/--no-shrink", default=True, help="Minimize failing plans.")
-@click.option(
-    "--output",
-    "-o",
-    type=ValueChoice(SummaryFormat),
-    default=SummaryFormat.TABLE.value,
-    help="Output format.",
-)
+@output_option(SummaryFormat.TABLE)
 def simulate(  # noqa: PLR0913 - one argument per option
     *,
     seed: int,

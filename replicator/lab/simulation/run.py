@@ -1,13 +1,12 @@
 """Runs a plan, reports the result, and shrinks failing plans."""
 
-import gc
 import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import combinations
 
+from replicator.cli.console.garbage import collection_paused
 from replicator.gossip.origins.decisions import ADMITTED, MEMBER, Subject
 from replicator.lab.simulation.event_loop import Trace
 from replicator.lab.simulation.faults import decide, finish_upgrade, perform
@@ -163,21 +162,9 @@ def _converge(world: World) -> float:
     return world.now - begun
 
 
-@contextmanager
-def _gc_paused() -> Iterator[None]:
-    """Pause garbage collection: it costs a tenth of a run, and a run creates few cycles."""
-    looked = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if looked:
-            gc.enable()
-
-
 def run(plan: Plan, trace: Trace | None = None) -> SimulationReport:
     """Run a plan to its end or first violation. ``trace`` receives every event."""
-    with _gc_paused():
+    with collection_paused():  # It costs a tenth of a run, and a run creates few cycles.
         return _run(plan, trace)
 
 

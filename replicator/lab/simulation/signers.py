@@ -16,21 +16,13 @@ from replicator.gossip.protocol.signatures import ALWAYS, Signed, Span
 class KeyedSigner:
     """Implements :class:`~replicator.gossip.protocol.signatures.Signer` for one cluster."""
 
-    __slots__ = ("_chain", "_key_id", "_secret")
+    __slots__ = ("_secret", "chain", "key_id")
 
     def __init__(self, cluster: str) -> None:
         self._secret = cluster.encode()[:64]
-        self._chain = (cluster.encode(),)
-        self._key_id = blake2b(self._secret, digest_size=16).digest()
-
-    @property
-    def chain(self) -> tuple[bytes, ...]:
+        self.chain: tuple[bytes, ...] = (cluster.encode(),)
         """The cluster's name, in place of a certificate chain."""
-        return self._chain
-
-    @property
-    def key_id(self) -> bytes:
-        return self._key_id
+        self.key_id = blake2b(self._secret, digest_size=16).digest()
 
     def sign(self, data: bytes) -> bytes:
         return blake2b(data, key=self._secret, digest_size=32).digest()

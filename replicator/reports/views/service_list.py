@@ -1,6 +1,6 @@
 """Lists the services, each with its endpoint counts and with where its local clients go."""
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from operator import attrgetter
 
 from clusters.model import Endpoint, ServiceKey
@@ -13,8 +13,6 @@ from replicator.gossip.origins.own_origin import OwnOrigin
 from replicator.gossip.origins.remote_origin import RemoteOrigin
 
 _SEVERITY = {outcome: rank for rank, outcome in enumerate(RouteOutcome)}
-type RoutesOf = Callable[[ServiceKey], Collection[Summary]]
-"""Returns the routes of a service that have clients."""
 
 
 def is_affected(route: Summary) -> bool:

@@ -16,10 +16,10 @@ from clusters.folder.own_files import OwnFiles
 from clusters.model import ChangeOp, Endpoint, LocalService, Port, ServiceKey, SliceChange
 from clusters.runtime.clock import SystemClock
 from clusters.settings import ExportMode, NamespaceFilter
-from clusters.slices.plan import plan
 from tests.clusters.folder.watched_directory import text_of, unprivileged
 from tests.contract.directory_harness import DirectoryHarness
 from tests.support.clock import FakeClock
+from tests.support.slice_writes import plan
 
 CART = ServiceKey("shop", "cart")
 HTTP = (Port("http", 8080),)

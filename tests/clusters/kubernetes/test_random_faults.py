@@ -9,9 +9,9 @@ import pytest
 from clusters.errors import ClusterUnavailableError, NamespaceUnavailableError, WriteError
 from clusters.kubernetes import KubernetesSettings, WatchSettings
 from clusters.model import Endpoint, Port, ServiceKey
-from clusters.slices.plan import plan
 from tests.support.backend_harness import BackendHarness, cart_slice, running_backend
 from tests.support.scripted_api import Exchange, eventually
+from tests.support.slice_writes import plan
 from tests.support.slow_cases import slow_after_first
 
 pytestmark = pytest.mark.extended

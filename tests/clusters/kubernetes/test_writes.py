@@ -13,10 +13,10 @@ from clusters.errors import (
 from clusters.kubernetes import KubernetesSettings
 from clusters.kubernetes.api_errors import ApiBusyError
 from clusters.model import ChangeOp, Endpoint, Port, ServiceKey, SliceChange
-from clusters.slices.plan import plan
 from tests.support.backend_harness import CART, BackendHarness, PlainConnection, running_backend
 from tests.support.memory_api import MemoryApi
 from tests.support.scripted_api import eventually
+from tests.support.slice_writes import plan
 
 HTTP = (Port("http", 8080),)
 PAY = ServiceKey("shop", "pay")

@@ -6,10 +6,10 @@ import pytest
 
 from clusters import names
 from clusters.model import Endpoint, Port
-from clusters.slices.plan import plan
 from tests.clusters.makers import CART
 from tests.clusters.multicluster.import_store import ImportStore, export
 from tests.support.slice_format_1_0 import in_format_1_0
+from tests.support.slice_writes import plan
 
 DERIVED = names.derived_name(CART)
 HEADLESS, WITH_IP = {"west": export(type="Headless")}, {"west": export()}

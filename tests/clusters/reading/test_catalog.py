@@ -14,7 +14,6 @@ from clusters.model import Endpoint, ExportValidity, LocalService, Manifest, Por
 from clusters.names import derived_name
 from clusters.reading.catalog import ServiceCatalog, Touched, merged
 from clusters.settings import ExportMode, NamespaceFilter
-from clusters.slices.plan import plan
 from tests.clusters.makers import (
     CART,
     TRIGGER,
@@ -25,6 +24,7 @@ from tests.clusters.makers import (
     object_of,
     slice_of,
 )
+from tests.support.slice_writes import plan
 
 NOTHING = Touched()
 LOCAL = Touched(local=frozenset({CART}))

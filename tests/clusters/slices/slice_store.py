@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from clusters.model import Endpoint, Manifest, Port, ServiceKey, SliceChange
-from clusters.slices.plan import plan
 from testbed.virtual.object_store import ObjectStore
 from tests.clusters.makers import CART
+from tests.support.slice_writes import plan
 
 HTTP = (Port("http", 8080),)
 Remote = Mapping[str, Collection[Endpoint]]

@@ -8,9 +8,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from clusters.model import ChangeOp, Endpoint, Manifest
-from clusters.slices.plan import plan
 from tests.clusters.makers import CART, endpoint_sets, json_values
 from tests.clusters.slices.slice_store import Remote, SliceStore, endpoint, no, yes
+from tests.support.slice_writes import plan
 
 REMOTES = st.dictionaries(st.sampled_from(["mesa", "tundra", "atoll"]), endpoint_sets, max_size=3)
 
