@@ -347,7 +347,7 @@ class Metrics(Registry):
         )
         self.nodes_not_covered = self._gauge(
             "nodes_not_covered",
-            "Nodes without a working node agent, except those on an unsupported data plane.",
+            "Nodes without a working node agent, unless the cluster's data plane is unsupported.",
         )
 
         # Certificates

@@ -97,6 +97,7 @@ OWN_ANNOTATIONS = (
     ANNOTATION_ZONES,
 )
 ORDER = attrgetter("order")
+_PUBLISHED = attrgetter("published")
 _READY = attrgetter("ready")
 _SERVING = attrgetter("serving")
 _MAX_POD_BYTES = 128 * 1024
@@ -287,13 +288,14 @@ class Desired:
     belonging: SliceOwner = NOWHERE
 
     def unlisted_ports(self) -> list[Port]:
-        """Return the UDP ports if the slice also has others, and no endpoint is in use."""
+        """Return the UDP ports if the slice also has others, and routing has left all of it."""
         ports = self.ports or ()
         udp = [port for port in ports if port.protocol == "UDP"]
         if not udp or udp == list(ports) or not self.belonging.has_cluster_ip:
             return []
         is_in_use = any(map(_READY, self.units)) or any(map(_SERVING, self.units))
-        return [] if is_in_use else udp
+        # Pods that are merely unready keep their flows, as they would without routing.
+        return udp if not is_in_use and any(map(_PUBLISHED, self.units)) else []
 
     def labels(self) -> dict[str, str]:
         labels = {LABEL_MANAGED_BY: MANAGED_BY, LABEL_SOURCE_CLUSTER: self.group.cluster}

@@ -14,8 +14,10 @@ from replicator.errors import UnreachableError
 
 _LEVEL = "pod-security.kubernetes.io/enforce"
 PRIVILEGED = f"{_LEVEL}=privileged"
-_NO_VERDICT = "cannot create resource", "service account"
-"""The user may not create pods, or the namespace is too new to have its default account."""
+_IMAGE = "crdt-replicator:dry-run"
+_REFUSALS = "forbidden", "denied"
+_NO_VERDICT = "cannot create resource", "service account", _IMAGE
+"""The user may not create pods, the namespace has no account yet, or the image is refused."""
 
 
 class NodeAgentAdmission:
@@ -77,7 +79,8 @@ class NodeAgentAdmission:
             pod = json.dumps(_privileged_pod(self._namespace))
             self._kubectl(self._target.context, "create", *options, given=pod)
         except UnreachableError as error:
-            if not any(words in error.message for words in _NO_VERDICT):
+            is_refusal = any(word in error.message for word in _REFUSALS)
+            if is_refusal and not any(words in error.message for words in _NO_VERDICT):
                 return error.message.removeprefix("kubectl create failed: ")[:400]
         return ""
 
@@ -99,7 +102,7 @@ def _privileged_pod(namespace: str) -> dict[str, Any]:
     }
     container = {
         "name": "node-agent",
-        "image": "crdt-replicator:dry-run",
+        "image": _IMAGE,
         "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}},
         "securityContext": security,
     }

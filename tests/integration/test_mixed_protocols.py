@@ -151,3 +151,18 @@ async def test_an_edited_slice_is_repaired(tmp_path, edit):
         await agents.clock.sleep(5)
         assert "west" not in clusters_of(agents, backends.of("UDP"))
         assert not backends.has_reset_tcp()
+
+
+@in_virtual_time
+async def test_udp_flows_stay_on_the_only_pod_while_it_is_merely_unready(tmp_path):
+    async with under_cilium(tmp_path) as agents:
+        backends = Backends(agents)
+        agents.deploy("fjord", ports=MIXED, pod=None)
+        agents.deploy("west", ports=MIXED)
+        await agents.settle(15)
+        store = agents.stores["west"]
+        written = store.get("EndpointSlice", "shop", "cart-ipv4")
+        [entry] = written["endpoints"]
+        store.put(written | {"endpoints": [entry | {"conditions": {"ready": False}}]})
+        await agents.clock.sleep(5)
+        assert (clusters_in_use(agents), backends.lost) == (set(), set())

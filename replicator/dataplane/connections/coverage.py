@@ -67,8 +67,13 @@ class Coverage:
 
     @property
     def faulty(self) -> int:
-        """The number of uncovered nodes, except those whose data plane no node agent supports."""
-        return sum(CAN_BYPASS not in reason for reason in self.uncovered.values())
+        """The number of uncovered nodes, unless no node agent supports the data plane."""
+        # If kube-proxy works on other nodes, its absence is a fault and not another data plane.
+        works_elsewhere = len(self.uncovered) < self.nodes
+        return sum(
+            CAN_BYPASS not in reason or (works_elsewhere and reason.startswith("kube-proxy"))
+            for reason in self.uncovered.values()
+        )
 
     def failed(self, reason: str) -> None:
         """Record that the node agents could not be asked."""

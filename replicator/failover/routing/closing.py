@@ -268,7 +268,8 @@ def _planned_rule(
     if (after := declared_delay(inputs, cluster)) is not None:
         return Closing(after)
     if is_unattended and not is_member:
-        return Closing(DEFAULT_DELAY)
+        may_be_lost = all(inputs.conditions.get(name, HEALTHY).outdated for name in route.active)
+        return Stay.NO_ALTERNATIVE if may_be_lost else Closing(DEFAULT_DELAY)
     return Stay.NO_DELAY if published.ready else Stay.NOT_READY
 
 

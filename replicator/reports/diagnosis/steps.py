@@ -128,7 +128,7 @@ def with_export_cause(trace: Trace, answers: Mapping[str, Trace | None]) -> Trac
             return blamed._replace(details=(trace.message,) if trace.clusters else ())
     details = list(trace.details)
     if names := joined(name for name in trace.not_exporting if name in answers):
-        why = "no such Service has ready pods there, or source.namespaces excludes it"
+        why = "no such Service has ready pods there, it opts out, or source.namespaces excludes it"
         details.append(f"not exported by {names}: {why}")
     if names := joined(name for name in trace.not_exporting if name not in answers):
         check = "if it runs there, check its annotation or ServiceExport, and source.namespaces"
