@@ -168,7 +168,7 @@ async def test_explain_probe_awaits_no_icmp_limit_in_a_cluster_that_blocks_icmp(
     monkeypatch.setattr("replicator.agent.failover.ProbeSettings.scope", lambda _: Scope())
     async with two_clusters(tmp_path, surroundings) as agents:
         explanations = agents["fjord-a"].views.explanations
-        await agents.until(explanations.mtu.rows, 60)
+        await agents.until(explanations.parts.mtu.rows, 60)
         began = agents.clock.monotonic()
         report = await explanations.probe(ServiceKey("shop", "cart"), None)
         assert agents.clock.monotonic() - began < 3
