@@ -83,7 +83,7 @@ async def test_impact_names_a_service_that_never_accepted_a_probe_where_it_would
 ):
     async with two_clusters(tmp_path) as agents:
         export_pay(agents)
-        probe(agents, PAY["mesa"])
+        probe(agents, *PAY.values())  # If the local pod answered, clients would leave mesa.
         await asyncio.sleep(20)
         assert PAY["mesa"] in ready(agents)
         doctor = await run_cli(agents, capsys, "doctor")
