@@ -72,6 +72,18 @@ def test_the_failover_times_repeat_the_benchmarks_medians_and_name_their_release
     assert set(re.findall(r"release (\d+\.\d+\.\d+)", method)) == releases
 
 
+def test_the_times_of_pooled_clients_repeat_the_results():
+    results = (ROOT / "docs/results/open-connections.md").read_text("utf-8")
+    table = README.split("Pooled clients have moved after")[1].split("\n\n")[0]
+    measurements = (
+        "A region goes dark (iptables)",
+        "All local pods turn unready, no annotation",
+        "Local pods return, no annotation (nftables)",
+    )
+    for seconds, measurement in zip(re.findall(r"[\d.]+ s", table), measurements, strict=True):
+        assert re.search(rf"\| {re.escape(measurement)} \| [\d.]+ s to {seconds} ", results)
+
+
 def test_the_comparison_with_etcd_repeats_the_benchmark_and_names_its_release():
     results = (ROOT / "docs/results/benchmarks.md").read_text("utf-8")
     section = results.split("## Replication latency")[1].split("\n## ")[0]
