@@ -164,7 +164,8 @@ async def test_turning_probes_off_discards_the_unreachable_verdict_and_restores_
         settings = agents[MESA].failover.settings
         settings.current = settings.current.model_copy(update=change)
         await asyncio.sleep(2)
-        assert (harness.ready(), decode(harness.checkpoint.entries, OWNER).paths) == (2, {})
+        probed = decode(harness.checkpoint.entries, OWNER).paths.keys()
+        assert (harness.ready(), probed) == (2, {"mesa"} if "exclude" in change else set())
         warnings = {row["code"] for row in harness.agents[MESA].views.status()["warnings"]}
         assert ("unmatched_setting" in warnings) == ("exclude" in change)
 

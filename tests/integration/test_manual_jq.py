@@ -5,7 +5,6 @@ filter for the log.
 """
 
 import base64
-import json
 import os
 import re
 import shutil
@@ -25,7 +24,7 @@ BLOCKS = [
     for block in shell_blocks(page.read_text("utf-8"))
     if re.search(r"\bjq\b", block)
 ]
-ROTATION, KEY_IN_USE, ANNOTATIONS = "everywhere()", "key_in_use()", "services,serviceexports"
+ROTATION, KEY_IN_USE = "everywhere()", "key_in_use()"
 REPLICATOR = f"""
 replicator() {{
   if [ "$1" = --context ]; then shift 2; fi
@@ -54,7 +53,7 @@ def shell(script, directory, **variables):
 
 
 def test_every_shell_block_with_jq_has_a_test():
-    tested = ROTATION, KEY_IN_USE, ANNOTATIONS, "route_changed"
+    tested = ROTATION, KEY_IN_USE, "route_changed"
     assert sorted(BLOCKS) == sorted(map(block_with, tested))
 
 
@@ -69,24 +68,3 @@ def test_the_revocation_guide_prints_the_id_of_the_key_in_the_secret(tmp_path, c
     key = shell(cluster + block_with(KEY_IN_USE), tmp_path).stdout.strip()
     assert re.fullmatch(r"\S{16,}", key)
     assert key in run(capsys, "pki", "check", west / "tls.crt").out
-
-
-@needs_jq
-def test_the_upgrade_checklist_lists_the_annotations_that_begin_to_apply(tmp_path):
-    def annotated(kind, name, **annotations):
-        prefixed = {f"replicator.dev/{key}": value for key, value in annotations.items()}
-        metadata = {"namespace": "shop", "name": name, "annotations": prefixed or None}
-        return {"kind": kind, "metadata": metadata, "spec": {}}
-
-    objects = [
-        annotated("Service", "plain"),
-        annotated("Service", "shared", export="true"),
-        annotated("Service", "private", export="false"),
-        annotated("ServiceExport", "pay", failover="west"),
-    ]
-    (tmp_path / "objects.json").write_text(json.dumps({"items": objects}))
-    listed = shell("kubectl() { cat objects.json; }\n" + block_with(ANNOTATIONS), tmp_path)
-    assert listed.stdout.splitlines() == [
-        "Service shop/private replicator.dev/export=false",
-        "ServiceExport shop/pay replicator.dev/failover=west",
-    ]

@@ -44,6 +44,7 @@ UNVERIFIED_CURE = (
     "ingress rules admit other clusters"
 )
 _SERVICE_CODES: dict[str, Code] = {
+    "unreachable": "service_unreachable",
     "port_unreachable": "service_port_unreachable",
     "endpoint_unreachable": "service_endpoint_unreachable",
     "unverified": "service_unverified",

@@ -93,7 +93,8 @@ def test_an_arbitrarily_damaged_slice_is_repaired(
     found["metadata"].update(metadata)
     changes = server.plan(remote)
     assert len(changes) <= 2
-    if all(change.op is ChangeOp.UPDATE for change in changes):
+    is_storable = "\\ud800" not in repr((fields, metadata))  # An API server holds only UTF-8.
+    if is_storable and all(change.op is ChangeOp.UPDATE for change in changes):
         for change in changes:
             server.apply(change)
         assert server.plan(remote) == []

@@ -213,4 +213,4 @@ def test_schema_prints_a_strict_json_schema_with_the_main_sections(capsys: Captu
 def test_show_prints_the_configuration_of_the_running_agent(capsys: Capture) -> None:
     with ServedViews(FakeViews()) as agent:
         shown = run(capsys, "config", "show", "--agent", agent.address, "-o", "json").document
-    assert shown == FakeViews().config()
+    assert shown == FakeViews().effective_config()
