@@ -148,7 +148,7 @@ def test_the_peer_service_selects_the_leader_even_before_it_is_ready() -> None:
         ("config.lease.enabled=null", "enabled"),
         ("config.listen=0.0.0.0:8443", "listen"),
         ("stateClaim=replicator", "single agent"),
-        ("config.lease.name=mine", "name"),
+        ("config.lease.name=mine", "stop all of this cluster's agents"),
         ("config.limits.frame=1MiB", "frame"),
         ("config.target.mode=endpointslices", "mcs"),
     ],

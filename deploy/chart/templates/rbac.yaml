@@ -8,6 +8,9 @@
 {{- if and $nodes (eq $source.export "all") }}
 {{- fail "config.source.advertise would open node ports for every Service; set config.source.export to service-export or annotated" }}
 {{- end }}
+{{- if .Values.config.lease.name }}
+{{- fail "config.lease.name is no longer a setting; stop all of this cluster's agents, remove it, and then upgrade" }}
+{{- end }}
 {{- $companions := or $mcs $nodes .Values.healthServices }}
 {{- $read := "[get, list, watch]" }}
 {{- $write := "[get, list, watch, create, update, delete]" }}
