@@ -117,6 +117,9 @@ class Connections:
         is_decided = truth.is_decided(pod.cluster, pod.service, *DECISIONS)
         if is_decided or truth.hindrances(pod.cluster, "silence") or not _has_left(pod, backends):
             return ""
+        ports = {one.workloads[pod.service].port for one in truth.world.clusters.values()}
+        if len(ports) > 1:
+            return ""  # An import leaves out the backends of a conflicting port.
         # A working connection is not given up for a remote pod that has never answered a probe.
         is_home = all(cluster_of(address) == truth.name for address, _ in backends)
         is_proven = is_home or PROFILES[pod.service].answers_probes
