@@ -25,8 +25,10 @@ def former_routes(router: Router, cluster: str, service: str) -> list[FormerRout
 
 
 def _may_have_connections(router: Router, key: ServiceKey, output: Output, cluster: str) -> bool:
-    """An xDS client follows the route by itself, and pods that are gone have no connections."""
+    """UDP flows and xDS clients follow the route, and pods that are gone have no connections."""
     summary = router.summaries.get(key, {}).get(output)
     if summary is None or output is Output.XDS:
+        return False
+    if {port.protocol for port in router.inventory.read(key).declared_ports.own} == {"UDP"}:
         return False
     return cluster not in summary.emptied or cluster in summary.unfit
