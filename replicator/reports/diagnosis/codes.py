@@ -77,15 +77,15 @@ class Rule(NamedTuple):
 
 RETURNS = "traffic returns automatically after at least 10 s of successful probes"
 _CHECK_PEER = "check the network to it, and that its agent is running"
-_ROUTES = "and the routes and firewalls to its endpoints"
 
 # Within a kind or trait, the most telling code comes first.
 DECLARED: dict[tuple[Code, ...], Rule] = {
     # Probes
     ("cluster_unreachable",): Rule(
-        kind=Kind.PODS_UNREACHABLE, step="check the nodes of {}, " + _ROUTES
+        kind=Kind.PODS_UNREACHABLE,
+        step="check the nodes of {}, and the routes and firewalls to its endpoints",
     ),
-    ("zone_unreachable",): Rule(kind=Kind.ZONE, step=f"check that zone's nodes, {_ROUTES}"),
+    ("zone_unreachable",): Rule(kind=Kind.ZONE),
     ("node_unreachable",): Rule(kind=Kind.NODE),
     ("service_unreachable", "service_port_unreachable"): Rule(kind=Kind.SERVICE),
     ("service_endpoint_unreachable",): Rule(kind=Kind.SERVICE),

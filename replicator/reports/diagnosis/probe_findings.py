@@ -37,6 +37,8 @@ NODE_PORT_HINT = (
     "with node ports, check the firewall, masquerading, and that kube-proxy's nodePortAddresses "
     "covers the advertised addresses"
 )
+NEVER_ACCEPTED = "never accepted a probe"
+_LEADER_CUT_OFF = "the leader itself may be cut off"
 _SKIP_PROBES = 'annotate the Service with replicator.dev/probe: "false"'
 UNVERIFIED_CURE = (
     "if clients can connect, let firewalls and network policies admit the agent, or "
@@ -62,7 +64,7 @@ def service_fault(code: str, facts: Facts, most: int) -> str:
     """Say which services, ports or endpoints fail probes, with up to ``most`` names of each."""
     names = facts.services.listed(most)
     if code == "service_unverified":
-        fault = f"{names} never accepted a probe"
+        fault = f"{names} {NEVER_ACCEPTED}"
     elif code == "service_port_unreachable":
         fault = f"a port of {names} no longer accepts probes"
     elif code == "service_endpoint_unreachable":
@@ -83,11 +85,46 @@ def service_cure(facts: Facts) -> str:
     return f"check that the pods listen, {route}and the firewalls and network policies on the way"
 
 
-def node_cure(nodes: Sample) -> str:
-    """Return the next step for nodes whose pods time out."""
-    if nodes.size > 1:
-        return "check those nodes, and the routes and firewalls to their pod CIDRs"
-    return "check that node, and the routes and firewalls to its pod CIDR"
+def place_fault(facts: Facts, where: str = "") -> str:
+    """Say which nodes are unreachable, or which zones if ``facts`` has no nodes."""
+    return f"{places('node', facts.nodes) or places('zone', facts.zones)}{where} unreachable"
+
+
+def place_cure(facts: Facts) -> str:
+    """Return the next step for unreachable nodes, or for a zone if ``facts`` has no nodes."""
+    if not facts.nodes.size:
+        where = "in that zone"
+        suspects = "that zone's nodes"
+        targets = "its endpoints"
+    elif facts.nodes.size == 1:
+        where = "on that node"
+        suspects = "that node"
+        targets = "its pod CIDR"
+    else:
+        where = "on those nodes"
+        suspects = "those nodes"
+        targets = "their pod CIDRs"
+    if facts.harm:  # Traffic never moved away.
+        return f"check {suspects}, and the network of the leader's node"
+    if facts.refused:
+        return f"{refusal_cure(where)}; {RETURNS}"
+    return f"check {suspects}, and the routes and firewalls to {targets}; {RETURNS}"
+
+
+def loss_rate(percent: int, whose: str = "") -> str:
+    """Say how many probes time out. ``whose`` limits that to some services, as in " of a/b"."""
+    return f"{percent}% of the probes{whose} time out"
+
+
+def why_traffic_stays(facts: Facts, most: int = 5) -> str:
+    """Say why the services of overloaded or scarce pods stay on a path with severe loss."""
+    if facts.overloaded:
+        why = "the pods that would take the traffic time out too, or did in the last two minutes"
+        why += ", which suggests overload"
+    else:
+        why = "the other clusters have too few endpoints"
+        why += " that answer reliably" if facts.crowded else ""
+    return f"the endpoints stay in use for {facts.services.listed(most)}, because {why}"
 
 
 def loss_cure(links: str) -> str:
@@ -100,50 +137,37 @@ def refusal_cure(where: str) -> str:
     return f"check that the servers {where} listen, and that no firewall rejects connections"
 
 
-def _of_zone(cluster: str, row: UnreachableZone) -> Finding:
-    subject = f"cluster {cluster}: zone {row['zone']} unreachable"
-    message = f"{subject} since {moment(int(row['since']))}: "
-    message += "its pods failed probes while another zone accepted them"
-    cure = f"{rule_of('zone_unreachable').step}; {RETURNS}"
-    if refused := row["refused"]:
-        cure = f"{refusal_cure('in that zone')}; {RETURNS}"
-    if row.get("withheld"):
-        message += f"; clients in {cluster} still use it, because the leader itself may be cut "
-        message += "off, or because another local zone is already set aside"
-        cure = "check that zone's nodes, and the network of the leader's node"
+def _of_place(code: Code, facts: Facts, evidence: str, why_used: str) -> Finding:
+    """Report a zone or nodes. ``why_used`` is added if the cluster's clients still go there."""
+    subject = f"cluster {facts.cluster}: {place_fault(facts)}"
+    message = f"{subject} since {moment(facts.since_ns)}: {evidence}"
+    if facts.harm:
+        message += f"; clients in {facts.cluster} still use those pods, because {why_used}"
         subject += " and in use"
+    return Symptom(code, message, place_cure(facts), about=facts.cluster, key=subject, facts=facts)
+
+
+def _place_facts(cluster: str, row: UnreachableZone | UnreachableNodes) -> Facts:
     harm = Harm.AT_RISK if row.get("withheld") else Harm.NONE
-    facts = Facts(cluster, int(row["since"]), harm=harm, zones=Sample(1, (str(row["zone"]),)))
-    facts = facts._replace(refused=refused)
-    return Symptom("zone_unreachable", message, cure, about=cluster, key=subject, facts=facts)
+    return Facts(cluster, int(row["since"]), harm=harm, refused=row["refused"])
+
+
+def _of_zone(cluster: str, row: UnreachableZone) -> Finding:
+    facts = _place_facts(cluster, row)._replace(zones=Sample(1, (str(row["zone"]),)))
+    evidence = "its pods failed probes while another zone accepted them"
+    why_used = f"{_LEADER_CUT_OFF}, or because another local zone is already set aside"
+    return _of_place("zone_unreachable", facts, evidence, why_used)
 
 
 def _of_nodes(cluster: str, row: UnreachableNodes) -> Finding:
-    nodes = Sample.of(row)
-    noun, its = ("node", "its") if nodes.size == 1 else ("nodes", "their")
-    subject = f"cluster {cluster}: {noun} {nodes.listed()} unreachable"
-    message = f"{subject} since {moment(int(row['since']))}: "
-    message += f"{its} pods fail probes while other nodes accept them"
-    if row["services"]["count"]:
-        message += f" ({named(row['services'])})"
-    cure = f"{node_cure(nodes)}; {RETURNS}"
-    if refused := row["refused"]:
-        cure = f"{refusal_cure(f'on the {noun}')}; {RETURNS}"
-    if row.get("withheld"):
-        message += f"; clients in {cluster} still use those pods, because the leader itself may "
-        message += "be cut off"
-        cure = f"check the {noun}, and the network of the leader's node"
-        subject += " and in use"
-    facts = Facts(
-        cluster,
-        int(row["since"]),
-        harm=Harm.AT_RISK if row.get("withheld") else Harm.NONE,
-        services=Sample.of(row["services"]),
-        zones=Sample.of(row["zones"]),
-        nodes=nodes,
-        refused=refused,
+    facts = _place_facts(cluster, row)._replace(
+        services=Sample.of(row["services"]), zones=Sample.of(row["zones"]), nodes=Sample.of(row)
     )
-    return Symptom("node_unreachable", message, cure, about=cluster, key=subject, facts=facts)
+    its = "its" if facts.nodes.size == 1 else "their"
+    evidence = f"{its} pods fail probes while other nodes accept them"
+    if facts.services.size:
+        evidence += f" ({named(row['services'])})"
+    return _of_place("node_unreachable", facts, evidence, _LEADER_CUT_OFF)
 
 
 def of_services(cluster: str, row: FailingServices) -> Finding:
@@ -190,26 +214,9 @@ def of_services(cluster: str, row: FailingServices) -> Finding:
 
 def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None = None) -> Finding:
     """Report packet loss to a cluster. ``serves`` are the services whose clients still go there."""
-    subject = f"cluster {cluster}: packet loss"
-    whose = f"of {named(loss['only'])} " if loss["only"]["count"] else ""
-    message = f"{subject} since {moment(int(loss['since']))}: about {loss['percent']}% of the "
-    message += f"probes {whose}time out, at endpoints that answer at other times; "
-    cure = loss_cure(f"the links to {cluster}") + "; the loss may be at either end of the path"
     kept = Sample.of(loss["kept"])
     crowded = Sample.of(loss["crowded"])
-    if (overloaded := Sample.of(loss["overloaded"])).size:
-        message += f"traffic stays, because the other pods of {overloaded.listed()} time out too, "
-        message += "or did in the last two minutes, which suggests overload"
-        cure = "add pods to those services, or reduce their load; if the timeouts remain, "
-        cure += f"check the links to {cluster}"
-    elif kept.size:
-        message += f"it stays in use for {kept.listed()}, because the other clusters have too "
-        message += "few endpoints that answer reliably" if crowded.size else "few endpoints"
-    elif loss["set_aside"]:
-        message += "new connections avoid it"
-        cure += f"; {RETURNS}"
-    else:
-        message += "traffic moves only from 30%"
+    overloaded = Sample.of(loss["overloaded"])
     only = Sample.of(loss["only"])
     facts = Facts(cluster, int(loss["since"]), parts=only, percent=int(loss["percent"]))
     if overloaded.size:
@@ -220,6 +227,23 @@ def of_packet_loss(cluster: str, loss: PacketLoss, serves: ServiceSample | None 
         )
     elif not loss["set_aside"] and (served := Sample.of(serves)).size:
         facts = facts._replace(harm=Harm.AT_RISK, services=only if only.size else served)
+
+    subject = f"cluster {cluster}: packet loss"
+    rate = loss_rate(facts.percent, f" of {named(loss['only'])}" if only.size else "")
+    message = f"{subject} since {moment(facts.since_ns)}: about {rate}, "
+    message += "at endpoints that answer at other times; "
+    cure = loss_cure(f"the links to {cluster}") + "; the loss may be at either end of the path"
+    if facts.overloaded:
+        message += why_traffic_stays(facts)
+        cure = "add pods to those services, or reduce their load; if the timeouts remain, "
+        cure += f"check the links to {cluster}"
+    elif facts.kept:
+        message += why_traffic_stays(facts)
+    elif loss["set_aside"]:
+        message += "new connections avoid it"
+        cure += f"; {RETURNS}"
+    else:
+        message += "traffic moves only from 30%"
     return Symptom("packet_loss", message, cure, key=subject, facts=facts)
 
 

@@ -8,20 +8,24 @@ from clusters.runtime.fairness import in_turns, names_in_turns, namespaces_of
 from replicator.failover.routing.reasons import Reason, wording_of
 from replicator.gossip.protocol.renewal_advice import renewal_commands
 from replicator.reports.diagnosis.attribution import Suspect
-from replicator.reports.diagnosis.codes import RETURNS, Kind, Trait, rule_of
+from replicator.reports.diagnosis.codes import Kind, Trait, rule_of
 from replicator.reports.diagnosis.family_findings import consequence, never_accepted
 from replicator.reports.diagnosis.finding import Facts, Sample, Symptom
 from replicator.reports.diagnosis.member_findings import members_cure
 from replicator.reports.diagnosis.probe_findings import (
+    NEVER_ACCEPTED,
     NODE_PORT_HINT,
     UNVERIFIED_CURE,
     loss_cure,
-    node_cure,
+    loss_rate,
     only_node,
+    place_cure,
+    place_fault,
     places,
     refusal_cure,
     service_cure,
     service_fault,
+    why_traffic_stays,
 )
 from replicator.reports.diagnosis.reports import Reports, answered
 from replicator.reports.diagnosis.root_causes import Observation, RootCause, has_expired, union_of
@@ -157,18 +161,17 @@ def _loss(cause: RootCause) -> Words:
     blamed = cause.suspect.blamed
     message = f"packet loss on its paths to {_others(cause)}" if blamed else "packet loss"
     percent = max(seen.facts.percent for seen in cause.evidence)
-    detail = f"up to {percent}% of the probes time out"
+    detail = f"up to {loss_rate(percent)}"
     cure = loss_cure(f"the uplink of {blamed}" if blamed else "the links between them")
     if overloaded := [seen for seen in cause.evidence if seen.facts.overloaded]:
-        services = union_of(overloaded, "services").listed(MAX_NAMES)
-        message = f"probes time out, and {services} may be overloaded"
-        detail += "; traffic stays, because the pods that would take it timed out too"
+        facts = Facts(services=union_of(overloaded, "services"), overloaded=True)
+        message = f"probes time out, and {facts.services.listed(MAX_NAMES)} may be overloaded"
+        detail += f"; {why_traffic_stays(facts, MAX_NAMES)}"
         cure = overloaded[0].finding.cure
     elif kept := [seen for seen in cause.evidence if seen.facts.kept]:
-        services = union_of(kept, "services").listed(MAX_NAMES)
-        detail += f"; for lack of other endpoints, those paths stay in use for {services}"
-        if any(seen.facts.crowded for seen in kept):
-            detail += "; the other clusters time out too, from loss or from load"
+        crowded = any(seen.facts.crowded for seen in kept)
+        facts = Facts(services=union_of(kept, "services"), crowded=crowded)
+        detail += f"; {why_traffic_stays(facts, MAX_NAMES)}"
     elif all(seen.facts.parts.size for seen in cause.evidence):
         detail += f", measured only at {union_of(cause.evidence, 'parts').listed(MAX_NAMES)}"
         cure += ", and whether those pods are overloaded"
@@ -212,31 +215,22 @@ def _blocked(cause: RootCause) -> Words:
     return Words(_subject(cause.suspect), f"{message}, so automatic failover is off", cure)
 
 
-def _until_repaired(cause: RootCause, cure: str) -> str:
-    """Add to the advice for a failing zone or node that traffic returns after the repair.
-
-    If traffic never moved away from the zone or node, return the finding's own advice instead.
-    """
-    if all(seen.facts.harm for seen in cause.evidence):
-        return cause.evidence[0].finding.cure
-    return f"{refusal_cure('there') if _is_refused(cause) else cure}; {RETURNS}"
-
-
-def _zone(cause: RootCause) -> Words:
-    zones = places("zone", union_of(cause.evidence, "zones"))
-    nodes = union_of((seen for seen in cause.effects if seen.code == "node_unreachable"), "nodes")
-    details = (f"{places('node', nodes)} there",) if nodes.size else ()
-    cure = _until_repaired(cause, rule_of("zone_unreachable").step)
-    return Words(_subject(cause.suspect), f"{zones} unreachable", cure, details)
-
-
-def _node(cause: RootCause) -> Words:
-    nodes = union_of(cause.evidence, "nodes")
-    zones = union_of(cause.evidence, "zones")
-    message = f"{places('node', nodes)} unreachable"
-    if zones.size == 1 and (zone := places("zone", zones)):
-        message = f"{places('node', nodes)} in {zone} unreachable"
-    return Words(_subject(cause.suspect), message, _until_repaired(cause, node_cure(nodes)))
+def _place(cause: RootCause) -> Words:
+    """Describe unreachable nodes, or an unreachable zone, whose findings name no nodes."""
+    facts = Facts(
+        harm=min(seen.facts.harm for seen in cause.evidence),
+        zones=union_of(cause.evidence, "zones"),
+        nodes=union_of(cause.evidence, "nodes"),
+        refused=_is_refused(cause),
+    )
+    where = detail = ""
+    if cause.kind is Kind.ZONE:
+        dead = (seen for seen in cause.effects if seen.code == "node_unreachable")
+        if nodes := places("node", union_of(dead, "nodes")):
+            detail = f"{nodes} there"
+    elif facts.zones.size == 1 and (zone := places("zone", facts.zones)):
+        where = f" in {zone}"
+    return Words(_subject(cause.suspect), place_fault(facts, where), place_cure(facts), (detail,))
 
 
 def _service(cause: RootCause) -> Words:
@@ -258,7 +252,7 @@ def _unverified(cause: RootCause) -> Words:
     services = union_of(cause.evidence, "services")
     clusters = sorted({seen.facts.cluster for seen in cause.evidence})
     count = f"{'' if services.exact else 'at least '}{plural(services.size, 'service')}"
-    message = f"{count} never accepted a probe there and cannot fail over alone: "
+    message = f"{count} {NEVER_ACCEPTED} there and cannot fail over alone: "
     message += services.listed(MAX_NAMES)
     return Words(_cluster_subject(clusters), message, UNVERIFIED_CURE)
 
@@ -333,8 +327,8 @@ _WORDS: dict[Kind, Callable[[RootCause], Words]] = {
     Kind.LOSS: _loss,
     Kind.LINK: _link,
     Kind.BLOCKED: _blocked,
-    Kind.ZONE: _zone,
-    Kind.NODE: _node,
+    Kind.ZONE: _place,
+    Kind.NODE: _place,
     Kind.SERVICE: _service,
     Kind.UNVERIFIED: _unverified,
     Kind.FAMILY: _family,

@@ -31,7 +31,7 @@ from replicator.gossip.origins.remote_origin import RemoteOrigin
 from replicator.gossip.origins.service_index import MOST_SHOWN
 from replicator.gossip.protocol.signatures import signing_key
 from replicator.reports.views.explain_probe import probe_service
-from replicator.reports.views.explain_routes import LACKS_FAMILY, ServiceRoutes, fails_probes
+from replicator.reports.views.explain_routes import LACKS_FAMILY, ServiceRoutes
 from replicator.reports.views.ignored_manifests import manifest_problems
 from replicator.reports.views.past_routes import page_of_routes
 from replicator.reports.views.route_history import latest_changes, timelines_of
@@ -498,14 +498,14 @@ def _summarize(
     """Return one sentence per cluster and endpoint state, largest group first.
 
     Addresses are listed for every group except the cluster's healthiest. Endpoints that fail
-    probes share one sentence.
+    probes share one sentence, and so do those of unreachable zones and nodes.
     """
     for cluster, rows in groupby(endpoints, key=itemgetter("cluster")):
         groups: dict[tuple[str, str, str | None], list[ExplainedEndpoint]] = {}
-        failing = "see the warning" if routes.warns_of_endpoints(cluster) else "probes fail"
+        short_reasons = routes.short_reasons(cluster)
         for row in rows:
             item = row["item"]
-            why = failing if row["why"] == fails_probes(item["address"]) else row["why"]
+            why = row["why"] and short_reasons.get(row["why"], row["why"])
             written = row["written"]
             state = "ready" if item["ready"] else "not ready"
             state = "terminating" if item["terminating"] else state
@@ -525,7 +525,7 @@ def _summarize(
             addresses = list(dict.fromkeys(row["item"]["address"] for row in same))
             named = (
                 ""
-                if group == best and why != failing
+                if group == best and why not in short_reasons.values()
                 else f" Addresses: {listed(addresses, _MAX_ADDRESSES)}."
             )
             yield f"{cluster}: {len(same)} {state} there, {where}{reason}.{named}"

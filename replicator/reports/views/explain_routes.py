@@ -36,7 +36,7 @@ from replicator.reports.diagnosis.probe_findings import of_packet_loss, of_servi
 from replicator.reports.diagnosis.undrain_advice import LEAVE_LAST_RESORT, SWITCH_OVER
 from replicator.reports.views.route_warnings import doubt_warnings
 from replicator.reports.views.routing_report import DECISION_KINDS, RoutingReport
-from replicator.units import moment, plural, spoken
+from replicator.units import listed, moment, plural, spoken
 
 _TITLES = {
     Output.GLOBAL: "Global Service",
@@ -121,7 +121,18 @@ class ServiceRoutes:
                 f"not affected. In that mode, remove {setting}."
             )
 
-    def warns_of_endpoints(self, cluster: str) -> bool:
+    def short_reasons(self, cluster: str) -> dict[str, str]:
+        """Map each endpoint's verdict to the words that replace it in a summary of the cluster."""
+        failing = "see the warning" if self._warns_of_endpoints(cluster) else "probes fail"
+        reasons: dict[str, str] = {}
+        for _, part in self._written(cluster):
+            places = [unreachable_zones(cluster, [zone]) for zone in part.unreachable_zones]
+            places += (unreachable_nodes(cluster, [node]) for node in part.unreachable_nodes)
+            reasons |= dict.fromkeys(places, "see the route")
+            reasons |= dict.fromkeys(map(_fails_probes, part.unreachable_addresses), failing)
+        return reasons
+
+    def _warns_of_endpoints(self, cluster: str) -> bool:
         """Whether a warning names the endpoints that fail probes, so that nothing else needs to."""
         rows = self._report.failing_services(cluster, self.key)
         return any(row["state"] == "endpoint_unreachable" for row in rows)
@@ -246,6 +257,10 @@ class ServiceRoutes:
             return why_kept(name, kept, whole.policy.min_ready)
         added = why_added(name, whole, inputs) if part.reason is Reason.FAILOVER else None
         message = added or self._reason(name, part.reason)
+        if part.reason is Reason.ZONE_UNREACHABLE:
+            message += f" ({listed(part.unreachable_zones)})"
+        elif part.reason is Reason.NODE_UNREACHABLE:
+            message += f" ({listed(part.unreachable_nodes)})"
         if inputs.conditions.get(name, HEALTHY).never_worked:
             return f"{message}; it is {NEVER_WORKED}"
         if part.reason in {Reason.NOT_NEEDED, Reason.FAILOVER} and put_last(inputs, [name]):
@@ -256,11 +271,11 @@ class ServiceRoutes:
         message = self._why(output, name, part)
         if (part.state is State.ACTIVE or part.fallback) and part.weight < FULL_WEIGHT:
             message += f"; {self._weight(name, part.weight)}"
-        if part.unreachable_zones:
+        if part.unreachable_zones and part.reason is not Reason.ZONE_UNREACHABLE:
             message += f"; {unreachable_zones(name, part.unreachable_zones)}"
-        if part.unreachable_nodes:
+        if part.unreachable_nodes and part.reason is not Reason.NODE_UNREACHABLE:
             message += f"; {unreachable_nodes(name, part.unreachable_nodes)}"
-        if part.unreachable_addresses and not self.warns_of_endpoints(name):
+        if part.unreachable_addresses and not self._warns_of_endpoints(name):
             message += f"; probes fail at {len(part.unreachable_addresses)} of its endpoints"
         message += _family_clause(self._inputs[output], part)
         message += self._proxy_clause(output, name, part)
@@ -354,10 +369,10 @@ def _verdict_on(endpoint: Endpoint, cluster: str, part: ClusterRoute) -> str | N
     if endpoint.node in part.unreachable_nodes:
         return unreachable_nodes(cluster, [endpoint.node])
     if endpoint.address in part.unreachable_addresses:
-        return fails_probes(endpoint.address)
+        return _fails_probes(endpoint.address)
     return None
 
 
-def fails_probes(address: str) -> str:
+def _fails_probes(address: str) -> str:
     """Return the reason for an endpoint that has a verdict of its own."""
     return f"{address} fails probes"

@@ -250,3 +250,12 @@ def test_explain_names_the_node_for_the_cluster_and_for_each_endpoint_on_it(east
     assert west["message"].endswith("; node a of west is unreachable")
     reasons = [routes.turned_off("west", one) for one in east.remote["west"]]
     assert reasons == ["node a of west is unreachable"] * 2 + [None]
+
+
+def test_explain_states_once_for_a_cluster_that_all_its_nodes_are_unreachable(east):
+    east.service(affinity="none")
+    nodes = sorted({endpoint.node for endpoint in east.remote["west"]})
+    east.router.set_paths({"west": on_nodes(**dict.fromkeys(nodes, DEAD))})
+    west = ServiceRoutes(report_of(east), CART).documents()[0]["clusters"][-1]
+    listed = ", ".join(nodes)
+    assert west["message"] == f"west has ready endpoints only on unreachable nodes ({listed})"
