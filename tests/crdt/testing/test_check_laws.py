@@ -29,8 +29,8 @@ from crdt.testing import (
 from crdt.testing import strategies as kit
 from crdt.testing.correct import g_counter, g_set, lww_register, lww_set, or_set
 from crdt.testing.logs import epochs, log
-from crdt.testing.ours import lww_element_set, origin_sets
 from crdt.testing.planted import PLANTED, Planted, early_collection, tied_register
+from tests.support.own_crdts import lww_element_set, origin_sets
 
 Cells = dict[str, tuple[int, str, str]]
 

@@ -34,10 +34,10 @@ from crdt.testing import (
 from crdt.testing.correct import g_counter
 from crdt.testing.laws import later
 from crdt.testing.long_runs import LongRuns
-from crdt.testing.ours import lww_element_set
 from crdt.testing.pause_cost import affordable
 from crdt.testing.schedule import paused_ticks
 from testbed.specimens.expiry import EXPIRING, YEAR_NS, expiry_in_merge, forgotten_ids
+from tests.support.own_crdts import lww_element_set
 
 FEW = Budget(examples=100)
 STAMP = Do(0, "stamp", ())

@@ -17,7 +17,7 @@ RECORDS = [json.loads(line) for line in LINES]
 @pytest.mark.extended
 @pytest.mark.parametrize("name", sorted({record["type"] for record in RECORDS}))
 def test_a_stored_schedule_replays_as_in_the_release(name):
-    subject = resolve_name(name)()
+    subject = resolve_name(name.replace("crdt.testing.ours", "tests.support.own_crdts"))()
     for record in (one for one in RECORDS if one["type"] == name):
         schedule = eval(record["schedule"], dict(vars(crdt.testing)))  # noqa: S307 - test data
         assert repr(schedule) == record["schedule"]
