@@ -108,6 +108,9 @@ def _conditions(cells: Sequence[Cell]) -> Iterator[str]:
         yield f"Load average: {min(loads):g} to {max(loads):g}."
     if versions := _distinct(one["kubernetes"] for one in records if "kubernetes" in one):
         yield f"Kubernetes: {versions}."
+    pythons = (one["versions"]["python"] for one in records if "versions" in one)
+    if releases := _distinct(python.rpartition(".")[0] for python in pythons):
+        yield f"Python: {releases}."
 
 
 def _table(cells: Sequence[Cell]) -> str:

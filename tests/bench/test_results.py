@@ -50,6 +50,12 @@ def test_a_row_from_two_releases_lists_1_9_before_1_10():
     assert "Release: 1.9.0 or 1.10.0." in tables([Cell("t", "Node", "4 s", runs)])["t"]
 
 
+def test_a_caption_names_the_release_of_python():
+    about = {"release": "2.2.0", "machine": {"cpu": "Z80", "cores": 2}}
+    runs = [{"about": about | {"versions": {"python": python}}} for python in ("3.14.8", "3.14.9")]
+    assert tables([Cell("t", "Node", "4 s", runs)])["t"].endswith(" Python: 3.14.")
+
+
 def test_a_table_marks_misses_and_gives_each_rows_runs_and_release():
     old, new = (
         {"about": {"release": release, "machine": {"cpu": "Z80", "cores": 2}}}
