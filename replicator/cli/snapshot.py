@@ -12,7 +12,12 @@ from clusters.runtime.json_values import mapping
 from replicator.cli.console import tables as c
 from replicator.cli.console.caveats import silent_clusters
 from replicator.cli.console.garbage import collection_paused
-from replicator.cli.console.options import agent_option, format_option, output_option
+from replicator.cli.console.options import (
+    agent_option,
+    files_argument,
+    format_option,
+    output_option,
+)
 from replicator.cli.console.output import (
     PEOPLE,
     STDIN,
@@ -204,13 +209,7 @@ def check(file: str, trust_bundle: str, output: Format) -> None:
 
 
 @click.command()
-@click.argument(
-    "files",
-    nargs=-1,
-    required=True,
-    metavar="FILE...",
-    help="Snapshots, element sets or output of encode; - is stdin.",
-)
+@files_argument("Snapshots, element sets or output of encode")
 @document_option
 @collection_paused()
 def merge(files: tuple[str, ...], output: DocumentFormat) -> None:

@@ -59,6 +59,12 @@ def output_option[F: Callable[..., object]](default: StrEnum) -> Callable[[F], F
     )
 
 
+def files_argument[F: Callable[..., object]](contents: str) -> Callable[[F], F]:
+    """Return the argument ``FILE...``, for files that have these ``contents``."""
+    text = f"{contents}; - is stdin."
+    return click.argument("files", nargs=-1, required=True, metavar="FILE...", help=text)
+
+
 agent_option = click.option(
     "--agent",
     default=DEFAULT_AGENT,

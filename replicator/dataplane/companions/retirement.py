@@ -10,7 +10,7 @@ from math import inf
 from clusters.model import ServiceKey
 from crdt import ZERO, Head, Version
 from replicator.gossip.replication.replica import Replica
-from replicator.gossip.replication.tombstones import waited_for
+from replicator.gossip.replication.tombstones import subscribers_of, waited_for
 
 GRACE_SECONDS = 20.0
 """The wait after the last acknowledgement. It exceeds the default of ``guard.fresh_for``."""
@@ -79,13 +79,7 @@ class Retirement:
             for name, acknowledgement in replica.acknowledged.items()
             if name in members
         }
-        mine = replica.own.origin
-        sessions = replica.sessions.values()
-        linked = {
-            session.cluster
-            for session in sessions
-            if session.peer is not None and mine in session.cursors
-        }
+        linked = subscribers_of(replica.own.origin, replica.sessions.values())
         awaited = waited_for(told, linked, len(members))
         if sum(acknowledgement.speaks_for for acknowledgement in awaited) < len(members):
             return ZERO

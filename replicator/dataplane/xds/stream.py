@@ -3,13 +3,13 @@
 import asyncio
 from collections.abc import Iterator
 from math import inf
-from typing import Any
 
 import grpc
 from envoy.config.core.v3.base_pb2 import Node
 from envoy.service.discovery.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
 
 from clusters.runtime.problem import Code, Problem
+from clusters.runtime.threads import ignore_error
 from replicator.dataplane.eds import EDS
 from replicator.dataplane.xds.cache import ResourceCache
 from replicator.dataplane.xds.names import qualified
@@ -29,12 +29,6 @@ class LimitError(RefusedError):
     """A client exceeded a limit, and its stream ends."""
 
     code: Code = "xds_limit"
-
-
-def _ignore_failure(operation: asyncio.Future[Any]) -> None:
-    """Keep asyncio from logging a read or write that failed because the stream is over."""
-    if not operation.cancelled():
-        operation.exception()
 
 
 class Stream:
@@ -94,7 +88,7 @@ class Stream:
             usable.cancel()
             current.cancel()
             reading.cancel()
-            reading.add_done_callback(_ignore_failure)
+            reading.add_done_callback(ignore_error)
             for subscription in self._subscriptions.values():
                 subscription.close()
 
@@ -179,7 +173,7 @@ class Stream:
     async def _write(self, response: DiscoveryResponse) -> None:
         """Send a response. The write outlives a timeout or the stream, and may fail afterwards."""
         writing = asyncio.ensure_future(self._context.write(response))
-        writing.add_done_callback(_ignore_failure)
+        writing.add_done_callback(ignore_error)
         async with asyncio.timeout(REPLY_SECONDS):
             await asyncio.wait([writing])
         writing.result()

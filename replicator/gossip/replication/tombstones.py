@@ -34,6 +34,15 @@ class Acknowledged:
     """Number of clusters covered, including downstream ones. ``version`` is their minimum."""
 
 
+def subscribers_of(origin: str, sessions: Iterable[Session]) -> set[str]:
+    """Return the clusters that receive an origin directly from this agent."""
+    return {
+        session.cluster
+        for session in sessions
+        if session.peer is not None and origin in session.cursors
+    }
+
+
 def waited_for(
     members: Mapping[str, Acknowledged], linked: Iterable[str], total: int
 ) -> list[Acknowledged]:
@@ -101,12 +110,6 @@ class Tombstones:
 
     def _waited_for(self) -> list[Acknowledged]:
         """Return the acknowledgements that limit garbage collection."""
-        mine = self._own.origin
-        sessions = self._sessions.values()
-        linked = {
-            session.cluster
-            for session in sessions
-            if session.peer is not None and mine in session.cursors
-        }
+        linked = subscribers_of(self._own.origin, self._sessions.values())
         clusters = self._acknowledged.keys() | self._remotes.keys()
         return waited_for(self._acknowledged, linked, len(clusters))
