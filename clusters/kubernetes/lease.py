@@ -23,6 +23,7 @@ from clusters.lease.store import NO_CONTACT, Contact, LeaseClaim, LeaseRecord, c
 from clusters.model import Manifest
 from clusters.names import texts
 from clusters.runtime.clock import Clock
+from clusters.runtime.json_values import mapping
 
 _MAX_RESPONSE_BYTES = 1024 * 1024
 _API = "/apis/coordination.k8s.io/v1"
@@ -137,8 +138,7 @@ class KubernetesLease:
         self._seen[version] = trimmed(response)
         if len(self._seen) > _RECENT:
             del self._seen[next(iter(self._seen))]
-        spec = response.get("spec")
-        spec = spec if isinstance(spec, dict) else {}
+        spec = mapping(response.get("spec"))
         holder = str(spec.get("holderIdentity") or "")
         return LeaseRecord(
             holder=holder,

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import quote
 
 from clusters.model import Manifest
+from clusters.runtime.json_values import mapping
 
 type Name = tuple[str, str]
 """Namespace and name of an object."""
@@ -119,8 +120,7 @@ def version_of(manifest: Manifest) -> str | None:
 
 def name_of(manifest: Manifest) -> Name:
     """Return the namespace and name. A missing field becomes the string "None"."""
-    metadata = manifest.get("metadata")
-    metadata = metadata if isinstance(metadata, dict) else {}
+    metadata = mapping(manifest.get("metadata"))
     return str(metadata.get("namespace")), str(metadata.get("name"))
 
 

@@ -14,6 +14,7 @@ from clusters.model import ChangeOp, ExportValidity, Manifest, SliceChange
 from clusters.multicluster.conflicts import messages, reasons
 from clusters.multicluster.merge import Merged
 from clusters.reading.opt_in import EXPORT_ANNOTATION
+from clusters.runtime.json_values import array, mapping
 
 _LONGEST_MESSAGE = 32768
 _COMPARED = ("status", "reason", "message")
@@ -82,8 +83,7 @@ def merge_conditions(
     The result equals ``observed`` if that is up to date. ``now`` is the current :func:`instant`,
     and ``generation`` is the object's ``metadata.generation``, if any.
     """
-    listed = observed if isinstance(observed, list) else []
-    existing = {str(item.get("type")): item for item in listed if isinstance(item, dict)}
+    existing = {str(item.get("type")): item for item in array(observed) if isinstance(item, dict)}
     for condition in wanted:
         fresh: Manifest = {
             "type": condition.type,
@@ -114,8 +114,7 @@ def export_change(
     opts_out: bool = False,
 ) -> SliceChange | None:
     """Return the status update for a ServiceExport, or None if its conditions are up to date."""
-    existing = manifest.get("status")
-    existing = existing if isinstance(existing, dict) else {}
+    existing = mapping(manifest.get("status"))
     conditions = merge_conditions(
         existing.get("conditions"),
         export_conditions(validity, merged, cluster, opts_out=opts_out),

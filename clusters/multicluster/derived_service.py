@@ -29,7 +29,7 @@ from clusters.multicluster.service_import import (
 )
 from clusters.names import LABEL_SERVICE, label_value, owned_by, owners, texts
 from clusters.reading.combining import port_sets
-from clusters.runtime.json_values import mapping
+from clusters.runtime.json_values import array, mapping
 
 _ALLOCATED = ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
 """Fields that the API server sets at creation."""
@@ -112,8 +112,7 @@ def derived_change(
     else:
         metadata.pop("ownerReferences", None)
     spec = {**wanted, **_allocated(observed, merged)}
-    before = observed.get("spec")
-    before = before if isinstance(before, dict) else {}
+    before = mapping(observed.get("spec"))
     same = (
         all(metadata[part] == texts(observed, part) for part in ("labels", "annotations"))
         and references == owners(observed)
@@ -152,8 +151,7 @@ def only_retargets(change: SliceChange | None, observed: Manifest | None) -> boo
 
 
 def _allocated(observed: Manifest, merged: Merged) -> Manifest:
-    before = observed.get("spec")
-    before = before if isinstance(before, dict) else {}
+    before = mapping(observed.get("spec"))
     kept = {name: before[name] for name in _ALLOCATED if name in before}
     needs_both = len(merged.decider.families) > 1 or merged.lacks(allocated_families(observed))
     if needs_both and not merged.headless:
@@ -221,6 +219,5 @@ def _with_target_ports(
 
 
 def _ports_by_name(spec: object) -> dict[str, Manifest]:
-    listed = mapping(spec).get("ports")
-    ports = map(mapping, listed if isinstance(listed, list) else ())
+    ports = map(mapping, array(mapping(spec).get("ports")))
     return {str(port.get("name") or ""): port for port in ports}

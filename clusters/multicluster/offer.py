@@ -12,7 +12,7 @@ from typing import Any
 
 from clusters.model import ExportedService, Port
 from clusters.reading.objects import parse_time, read_ports
-from clusters.runtime.json_values import is_encodable, mapping
+from clusters.runtime.json_values import array, is_encodable, mapping
 from clusters.slices.manifest import is_label_value, is_qualified_name, refusal
 
 CLIENT_IP = "ClientIP"
@@ -114,8 +114,7 @@ def _seconds(fields: dict[str, Any]) -> int:
 
 
 def _families(value: object) -> tuple[str, ...]:
-    listed: list[Any] = value if isinstance(value, list) else []
-    return tuple(dict.fromkeys(item for item in listed if item in _FAMILIES))
+    return tuple(dict.fromkeys(item for item in array(value) if item in _FAMILIES))
 
 
 def _texts(value: object, *, labels: bool) -> Texts:

@@ -33,6 +33,7 @@ from clusters.multicluster.service_import import (
     status_change,
 )
 from clusters.names import SliceOwner, owner_of, source_cluster_of
+from clusters.runtime.json_values import array, mapping
 from clusters.slices.observed import is_proxied
 from clusters.slices.plan import ENDPOINTS, MOST_ENDPOINTS, Plan
 from clusters.slices.plan import full_plan as slices_plan
@@ -263,12 +264,8 @@ def _slices(
 def _exporters(observed: Observed, member: Callable[[str], bool]) -> set[str]:
     """Return the source clusters named by the existing slices and the ServiceImport status."""
     status = {} if observed.service_import is None else observed.service_import.get("status")
-    listed = status.get("clusters") if isinstance(status, dict) else None
-    named = {
-        str(item.get("cluster"))
-        for item in (listed if isinstance(listed, list) else [])
-        if isinstance(item, dict)
-    }
+    listed = array(mapping(status).get("clusters"))
+    named = {str(item.get("cluster")) for item in listed if isinstance(item, dict)}
     sources = {source_cluster_of(manifest) for manifest in observed.slices}
     return {*filter(member, named), *filter(None, sources)}
 

@@ -16,7 +16,7 @@ from clusters.multicluster.offer import CLIENT_IP, HEADLESS
 from clusters.multicluster.rejections import single_stack, without_rejected
 from clusters.names import IMPORT_KIND, texts
 from clusters.policy import PREFIX
-from clusters.runtime.json_values import mapping
+from clusters.runtime.json_values import array, mapping
 
 NO_CLUSTER_IP = "None"
 _MAX_IPS = 2
@@ -84,7 +84,7 @@ def is_headless(service: Manifest | None) -> bool:
 
 
 def _listed(value: object) -> list[str]:
-    return [item for item in value if isinstance(item, str)] if isinstance(value, list) else []
+    return [item for item in array(value) if isinstance(item, str)]
 
 
 def _spec(merged: Merged, derived: Manifest | None) -> Manifest:
@@ -196,8 +196,7 @@ def needs_ip(merged: Merged) -> bool:
 
 
 def _observed_spec(manifest: Manifest | None) -> Manifest:
-    spec = None if manifest is None else manifest.get("spec")
-    return spec if isinstance(spec, dict) else {}
+    return {} if manifest is None else mapping(manifest.get("spec"))
 
 
 def described_by(observed: Manifest) -> Merged | None:
@@ -223,8 +222,7 @@ def status_change(
     ``merged`` is None if the service has no export. ``refusal`` is the error from writing the
     derived Service, or "".
     """
-    existing = observed.get("status")
-    existing = existing if isinstance(existing, dict) else {}
+    existing = mapping(observed.get("status"))
     status = {
         **existing,
         "clusters": [{"cluster": cluster} for cluster in (merged.offers if merged else ())],

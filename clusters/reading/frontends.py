@@ -1,8 +1,7 @@
 """Reads the addresses and ports at which kube-proxy accepts a Service's connections."""
 
-from typing import Any
-
 from clusters.model import Frontend, Manifest
+from clusters.runtime.json_values import array, mapping
 
 
 def frontends_of(manifest: Manifest) -> tuple[Frontend, ...]:
@@ -10,19 +9,19 @@ def frontends_of(manifest: Manifest) -> tuple[Frontend, ...]:
 
     ``externalIPs`` are left out, because a tenant can set them to another Service's address.
     """
-    spec = _mapping(manifest.get("spec"))
+    spec = mapping(manifest.get("spec"))
     external = spec.get("externalTrafficPolicy") != "Local"
     addresses = []
     if spec.get("internalTrafficPolicy") != "Local":
-        addresses += _list(spec.get("clusterIPs")) or [spec.get("clusterIP")]
+        addresses += array(spec.get("clusterIPs")) or [spec.get("clusterIP")]
     if external:
-        balancer = _mapping(_mapping(manifest.get("status")).get("loadBalancer"))
-        addresses += [_mapping(ingress).get("ip") for ingress in _list(balancer.get("ingress"))]
+        balancer = mapping(mapping(manifest.get("status")).get("loadBalancer"))
+        addresses += [mapping(ingress).get("ip") for ingress in array(balancer.get("ingress"))]
     addresses = [
         address for address in addresses if isinstance(address, str) and address not in {"", "None"}
     ]
     frontends = []
-    for port in map(_mapping, _list(spec.get("ports"))):
+    for port in map(mapping, array(spec.get("ports"))):
         name = str(port.get("name") or "")
         protocol = str(port.get("protocol") or "TCP")
         if isinstance(port.get("port"), int):
@@ -30,11 +29,3 @@ def frontends_of(manifest: Manifest) -> tuple[Frontend, ...]:
         if external and isinstance(port.get("nodePort"), int):
             frontends.append(Frontend(name, protocol, "", port["nodePort"]))
     return tuple(frontends)
-
-
-def _mapping(value: object) -> Manifest:
-    return value if isinstance(value, dict) else {}
-
-
-def _list(value: object) -> list[Any]:
-    return value if isinstance(value, list) else []

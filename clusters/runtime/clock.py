@@ -12,6 +12,14 @@ _CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """Keeps counting during system suspend, so a resumed leader sees that its lease has expired."""
 
 
+def pop_due[K](deadlines: dict[K, float], now: float) -> list[K]:
+    """Remove and return the keys whose deadlines have come."""
+    due = [key for key, at in deadlines.items() if at <= now]
+    for key in due:
+        del deadlines[key]
+    return due
+
+
 class Timer(Protocol):
     """A pending :meth:`Clock.call_later`."""
 

@@ -21,7 +21,7 @@ from clusters.errors import ClusterError
 from clusters.model import ChangeOp, LocalService, Manifest, Port, Remark, ServiceKey, SliceChange
 from clusters.names import LABEL_PROXIED, text_of
 from clusters.properties import PROBE
-from clusters.runtime.clock import Clock
+from clusters.runtime.clock import Clock, pop_due
 from clusters.runtime.fairness import names_in_turns
 from clusters.runtime.problem import Problem
 from replicator.config.settings import Source
@@ -166,9 +166,7 @@ class NodePorts:
 
     def review(self) -> None:
         """Republish the services whose new nodes have settled."""
-        now = self._clock.monotonic()
-        for key in [key for key, at in self._due.items() if at <= now]:
-            del self._due[key]
+        for key in pop_due(self._due, self._clock.monotonic()):
             self._republish(key)
 
     def pop_due(self) -> Iterator[Companion]:

@@ -9,6 +9,7 @@ from clusters.addresses import IPV4, IPV6, Networks, canonical, numeric_key
 from clusters.errors import AddressError
 from clusters.model import Manifest
 from clusters.names import text_of
+from clusters.runtime.json_values import mapping
 from clusters.taints import deliberate_taints
 
 ADDRESS = "replicator.dev/address"
@@ -193,17 +194,12 @@ def _membership(cidrs: Iterable[str]) -> Callable[[str], bool]:
 
 def name_of_node(manifest: Manifest) -> str:
     """Return a Node's name."""
-    return str(_part(manifest, "metadata").get("name"))
-
-
-def _part(manifest: Manifest, name: str) -> Manifest:
-    part = manifest.get(name)
-    return part if isinstance(part, dict) else {}
+    return str(mapping(manifest.get("metadata")).get("name"))
 
 
 def _fields_of(manifest: Manifest) -> _Fields:
-    spec = _part(manifest, "spec")
-    listed = _part(manifest, "status").get("addresses") or ()
+    spec = mapping(manifest.get("spec"))
+    listed = mapping(manifest.get("status")).get("addresses") or ()
     addresses = tuple(
         (address["type"], str(address.get("address")))
         for address in listed
@@ -212,7 +208,7 @@ def _fields_of(manifest: Manifest) -> _Fields:
     cidrs = spec.get("podCIDRs") or [spec.get("podCIDR")]
     override = text_of(manifest, "annotations", ADDRESS)
     zone = text_of(manifest, "labels", _ZONE)
-    uid = str(_part(manifest, "metadata").get("uid") or name_of_node(manifest))
+    uid = str(mapping(manifest.get("metadata")).get("uid") or name_of_node(manifest))
     is_control_plane = text_of(manifest, "labels", _CONTROL_PLANE) is not None
     return _Fields(
         addresses,

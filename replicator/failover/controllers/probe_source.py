@@ -3,9 +3,8 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import groupby
-from operator import attrgetter
 
-from clusters.model import Endpoint, Endpoints, ExportedService, Fallback, ServiceKey
+from clusters.model import ADDRESS_OF, Endpoint, Endpoints, ExportedService, Fallback, ServiceKey
 from clusters.names import texts
 from clusters.properties import PROBE, SKIPPED_PORTS
 from clusters.reading.objects import read_ports
@@ -16,8 +15,6 @@ from replicator.failover.controllers.router import Router
 from replicator.failover.controllers.service_view import ServiceView
 from replicator.failover.routing.applicability import moves_local_clients
 from replicator.failover.routing.model import DataPath, Output, RouteOutcome
-
-_ADDRESS = attrgetter("address")
 
 
 class ProbeSource:
@@ -98,7 +95,7 @@ class ProbeSource:
             if endpoints and (local or self._router.inputs.permits(view, output, cluster)):
                 # A local pod might answer in place of a remote one.
                 inside = None if local else self._inventory.in_pod_cidr
-                if inside and any(map(inside, map(_ADDRESS, endpoints))):
+                if inside and any(map(inside, map(ADDRESS_OF, endpoints))):
                     endpoints = Endpoints(
                         endpoint for endpoint in endpoints if not inside(endpoint.address)
                     )

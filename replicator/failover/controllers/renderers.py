@@ -1,11 +1,11 @@
 """Renders routes as Kubernetes objects. Renderers return writes; they do not route or write."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from operator import attrgetter
 from typing import Protocol
 
 from clusters.immutable import immutable
 from clusters.model import (
+    ADDRESS_OF,
     ChangeOp,
     Endpoint,
     Endpoints,
@@ -29,7 +29,6 @@ from replicator.failover.routing.applicability import moves_local_clients
 from replicator.failover.routing.members import names_remote_pods
 from replicator.failover.routing.model import Output, Reason, Route
 
-_ADDRESS = attrgetter("address")
 type _Socket = tuple[str, int | None, str]
 
 
@@ -256,7 +255,7 @@ def _without_masking_copies(route: Route) -> dict[str, Endpoints]:
     parts = route.clusters
     if all(part.endpoints is part.published for part in parts.values()):
         return {}
-    addresses = {name: set(map(_ADDRESS, part.endpoints)) for name, part in parts.items()}
+    addresses = {name: set(map(ADDRESS_OF, part.endpoints)) for name, part in parts.items()}
     seen = set[str]()
     shared = set[str]()
     for own in addresses.values():

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import structlog
 
 from clusters.model import Endpoints, Priority, Remark, ServiceKey
-from clusters.runtime.clock import Clock
+from clusters.runtime.clock import Clock, pop_due
 from clusters.runtime.defects import Defects
 from replicator.failover.controllers.changed_copies import Copies
 from replicator.failover.controllers.inventory import Inventory
@@ -288,9 +288,7 @@ class Router:
         stale = set(inventory.staleness.silent_since)
         due |= inventory.reused.review(stale, fresh - stale)
         self._announce_copies(due, None)
-        for key in [key for key, at in self._due.items() if at <= now]:
-            del self._due[key]
-            due.add(key)
+        due.update(pop_due(self._due, now))
         if due:
             self._reroute(due, "", None)
         for _ in range(min(len(self._outdated), _REFRESHES)):

@@ -4,10 +4,10 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from math import inf
-from operator import attrgetter
 
 from clusters.immutable import immutable
 from clusters.model import (
+    ADDRESS_OF,
     Endpoint,
     Endpoints,
     ExportedService,
@@ -24,8 +24,6 @@ from clusters.reading.combining import port_sets, under_ports
 from replicator.failover.controllers.own_slices import OwnSlice
 from replicator.failover.routing.members import clusters_with_members, with_unmatched_members
 from replicator.failover.routing.model import DeclaredPorts, Output
-
-_ADDRESS = attrgetter("address")
 
 
 @immutable
@@ -239,7 +237,11 @@ class ServiceView:
     def _without_local_pods(self, cluster: str, endpoints: Sequence[Endpoint]) -> Endpoints:
         """Drop remote addresses that would lead to a pod of this cluster."""
         pods = self.pods
-        if cluster == self.cluster or not pods or pods.keys().isdisjoint(map(_ADDRESS, endpoints)):
+        if (
+            cluster == self.cluster
+            or not pods
+            or pods.keys().isdisjoint(map(ADDRESS_OF, endpoints))
+        ):
             return Endpoints.of(endpoints)
         for endpoint in endpoints:
             if endpoint.address in pods:

@@ -5,17 +5,15 @@ The newer inputs are a whole plan, or only the routed endpoints, which cost far 
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import compress
-from operator import attrgetter
 from typing import NamedTuple
 
-from clusters.model import ChangeOp, Endpoint, Manifest, SliceChange, is_proxy_fallback
+from clusters.model import ADDRESS_OF, ChangeOp, Endpoint, Manifest, SliceChange, is_proxy_fallback
 from clusters.names import is_of_global_service, source_cluster_of
 from clusters.slices.observed import slices_by_name
 from replicator.failover.controllers.gap_guard import Audience, audience
 from replicator.failover.controllers.own_slices import ready_addresses, serving_addresses
 from replicator.failover.routing.model import Output
 
-_ADDRESS = attrgetter("address")
 _Use = tuple[Audience, str, str]
 """The clients of an endpoint, a condition that is true for it, and its address."""
 type Routed = Mapping[Output, Mapping[str, Sequence[Endpoint]]]
@@ -65,7 +63,7 @@ def follows_routes(routed: Routed, change: SliceChange, owned: Sequence[Manifest
         return False
     endpoints = clusters.get(cluster, ())
     addresses = {address for _, _, address in on | off}
-    switched = compress(endpoints, map(addresses.__contains__, map(_ADDRESS, endpoints)))
+    switched = compress(endpoints, map(addresses.__contains__, map(ADDRESS_OF, endpoints)))
     used = _routed_uses(switched, clients)
     return off.isdisjoint(used) and (not on or not on.isdisjoint(used))
 

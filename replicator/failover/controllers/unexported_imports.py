@@ -10,6 +10,7 @@ from typing import NamedTuple
 from clusters.model import Manifest, Remark, ServiceKey
 from clusters.names import ANNOTATION_EXPORTED, ANNOTATION_SINCE, exported_names, texts
 from clusters.policy import PREFIX
+from clusters.runtime.clock import pop_due
 from replicator.failover.controllers.service_view import ServiceView
 
 GRACE_SECONDS = 10.0
@@ -37,10 +38,7 @@ class UnexportedImports:
 
     def due(self, now: float) -> list[ServiceKey]:
         """Return the services whose grace period has ended since the last call."""
-        due = [key for key, at in self._due.items() if at <= now]
-        for key in due:
-            del self._due[key]
-        return due
+        return pop_due(self._due, now)
 
     def retention(self, view: ServiceView, now: float) -> Retention:
         """Decide about a service's import, and start or cancel its grace period."""

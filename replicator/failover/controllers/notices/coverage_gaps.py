@@ -8,6 +8,7 @@ from math import inf
 
 from clusters.model import Remark, ServiceKey
 from clusters.multicluster.service_import import import_families
+from clusters.runtime.clock import pop_due
 from replicator.failover.controllers.service_view import ServiceView
 from replicator.failover.routing.model import Output, Route
 from replicator.failover.routing.uses import ANY_USE, Use, named_uses, served_uses
@@ -27,10 +28,7 @@ class CoverageGaps:
 
     def due(self, now: float) -> list[ServiceKey]:
         """Return the services that have a gap to report by now."""
-        due = [key for key, at in self._due.items() if at <= now]
-        for key in due:
-            del self._due[key]
-        return due
+        return pop_due(self._due, now)
 
     def warnings(
         self, view: ServiceView, routes: Iterable[tuple[Output, Route]], now: float

@@ -12,7 +12,7 @@ from math import inf
 from clusters.immutable import immutable
 from clusters.model import ChangeOp, Manifest, Priority, Remark, ServiceKey, SliceChange
 from clusters.multicluster.conditions import instant
-from clusters.runtime.clock import Clock
+from clusters.runtime.clock import Clock, pop_due
 from replicator.failover.routing.describe import describe
 from replicator.failover.routing.faults import has_fault
 from replicator.failover.routing.model import Reason, RouteOutcome, Summary
@@ -70,11 +70,7 @@ class Events:
 
     def due(self) -> list[ServiceKey]:
         """Return the services whose deferred Events may be created now."""
-        now = self._clock.monotonic()
-        due = [key for key, at in self._deferred.items() if at <= now]
-        for key in due:
-            del self._deferred[key]
-        return due
+        return pop_due(self._deferred, self._clock.monotonic())
 
     def plan(
         self, key: ServiceKey, reports: Sequence[ServiceReport], *, moved: bool

@@ -2,16 +2,14 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
-from operator import attrgetter
 
-from clusters.model import Manifest, Remark
+from clusters.model import ADDRESS_OF, Manifest, Remark
 from clusters.multicluster.service_import import is_unmanaged
 from clusters.reading.combining import port_sets
 from replicator.failover.controllers.service_view import ServiceView, matching_ports
 from replicator.failover.routing.model import Output
 
 _NAMED = 5
-_ADDRESS = attrgetter("address")
 
 FOREIGN_IMPORT = Remark(
     "ImportOfAnotherController",
@@ -105,7 +103,7 @@ def pod_cidr_warnings(view: ServiceView, inside: Callable[[str], bool] | None) -
     addresses = [
         f"{address} of {cluster}"
         for cluster in sorted(view.remote)
-        for address in islice(filter(inside, map(_ADDRESS, view.remote[cluster])), _NAMED + 1)
+        for address in islice(filter(inside, map(ADDRESS_OF, view.remote[cluster])), _NAMED + 1)
     ]
     if addresses:
         yield Remark(
