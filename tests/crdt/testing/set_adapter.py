@@ -108,6 +108,8 @@ def lines():
         if FAULT == "reads and counts":
             with open(sys.argv[2], "a", encoding="utf-8") as counts:  # noqa: PTH123 - starts faster
                 print(len(batch), file=counts)
+        if FAULT == "reads ahead of slow merges":  # As a handler that awaits for each element.
+            batch.sort(key=lambda line: b'"merge"' in line and json.loads(line)["seq"] > 50)
         ways = {"reads chunks": [chunk], "reads one": batch[:1], "reads backwards": batch[::-1]}
         yield from ways.get(FAULT, batch)
 

@@ -69,7 +69,7 @@ def test_the_module_runs_the_command_and_takes_a_termination_for_an_interrupt(mo
     monkeypatch.setattr(signal, "signal", handlers.__setitem__)
     monkeypatch.setattr(sys, "argv", ["crdt-test", "--", "true"])
     monkeypatch.setattr(
-        command, "_check", lambda *_: handlers[signal.SIGTERM](signal.SIGTERM, None)
+        command, "_check", lambda *_, **__: handlers[signal.SIGTERM](signal.SIGTERM, None)
     )
     with pytest.raises(SystemExit, match="130"):
         runpy.run_module("crdt.testing", run_name="__main__")

@@ -142,7 +142,9 @@ def test_a_search_sends_several_requests_in_each_round_trip(tmp_path, monkeypatc
     assert sum(batches) > 2 * len(batches)
 
 
-@pytest.mark.parametrize("fault", ["reads chunks", "reads one", "reads backwards"])
+@pytest.mark.parametrize(
+    "fault", ["reads chunks", "reads one", "reads backwards", "reads ahead of slow merges"]
+)
 def test_an_adapter_that_takes_one_request_at_a_time_passes(fault, monkeypatch):
     monkeypatch.setattr("crdt.testing.adapter._TRIAL_SECONDS", 0.5)
     assert checked(fault) == 0
