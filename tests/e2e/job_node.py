@@ -85,6 +85,7 @@ async def _run(plane, namespace, spec):
         "KUBERNETES_SERVICE_PORT": str(server.port),
     }
     [container] = spec["containers"]
+    environment |= {variable["name"]: variable["value"] for variable in container.get("env", ())}
     assert container["command"][:2] == ["python3", "-m"]
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-c", LAUNCHER, account, container["command"][2], *container["args"]),

@@ -154,9 +154,10 @@ spec:
         - {{ toJson .scope | quote }}
         - {{ quote .Release.Namespace }}
         - app.kubernetes.io/instance={{ .Release.Name }},replicator.dev/agent=true
-        {{- with .markers }}
-        - {{ quote . }}
-        {{- end }}
+      {{- with .markers }}
+      env:
+        - {name: HELM_MARKERS, value: {{ quote . }}}
+      {{- end }}
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

@@ -7,6 +7,8 @@ from testbed.virtual.virtual_loop import in_virtual_time
 
 from .fake_api import EVERYWHERE, MANAGED_BY, MCS_NAME, Api
 
+NOON = "2027-01-09T12:00:00Z"
+
 
 @in_virtual_time
 async def test_only_what_the_agents_wrote_is_deleted():
@@ -174,11 +176,24 @@ async def test_routes_go_only_if_helm_finished_its_last_operation(versions, is_k
     api.refuses = lambda _method, _key: api.clock.monotonic() < granted_at
     key = api.add_slice()
     for stage, version in versions.items():
-        api.add(f"configmaps/system/helm-{stage}", resourceVersion=version)
+        api.add(f"configmaps/system/helm-{stage}", resourceVersion=version, creationTimestamp=NOON)
     sweep = await api.clean_up(markers="helm")
     assert (key in api.objects) == is_kept
     assert report(sweep).startswith("Kept all routes") == is_kept
     assert not sweep.left
+
+
+@pytest.mark.parametrize(("edited", "is_kept"), [("finished", True), ("begun", False)])
+@in_virtual_time
+async def test_a_label_that_is_added_to_the_older_marker_changes_nothing(edited, is_kept):
+    api = Api()
+    key = api.add_slice()
+    for stage in ("begun", "finished"):
+        version, created = ("20", NOON) if stage == edited else ("10", "2027-01-09T12:00:01Z")
+        name = f"configmaps/system/helm-{stage}"
+        api.add(name, resourceVersion=version, creationTimestamp=created)
+    await api.clean_up(markers="helm")
+    assert (key in api.objects) == is_kept
 
 
 @in_virtual_time
