@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from testbed.waiting import wait_for
 
-from . import http_load, load, udp_load, workload, xds
+from . import held_load, http_load, load, udp_load, workload, xds
 from .additions import PRIMARY
 from .clusters import ROOT, Cluster
 from .load import FAILED
@@ -150,6 +150,12 @@ def sending_datagrams(cluster: Cluster, service: str) -> AbstractContextManager[
     """Send datagrams to a UDP Service from one socket during the block."""
     targets = {service: workload.cluster_ip(cluster, service)}
     return _generating(cluster, ("-m", udp_load.__name__), targets, _LIMIT)
+
+
+def holding(cluster: Cluster, service: str) -> AbstractContextManager[Traffic]:
+    """Send requests to a Service on one TCP connection during the block."""
+    targets = {service: workload.cluster_ip(cluster, service)}
+    return _generating(cluster, ("-m", held_load.__name__), targets, _LIMIT)
 
 
 def _http_client(timeout: float) -> Sequence[str]:

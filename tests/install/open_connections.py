@@ -78,11 +78,16 @@ def follow_a_failback_while_another_service_stays(site, measured):
 
 
 def come_home_by_default(site, measured):
+    """The clients start before their Service has ever had a local pod."""
     with site.connected() as clients:
-        start = time.monotonic()
-        servers.add_local_pods(site.local, SERVICE)
-        clients.settle(site.client)
-        title = f"Local pods return, no annotation ({site.path})"
-        measured.moved(title, clients, start, site.client, worst=50)
-        for name in CLIENTS:
-            assert [one.cluster for one in clients.since(start, name)].count(FAILED) <= 1, name
+        come_home(site, clients, measured, site.path)
+
+
+def come_home(site, clients, measured, variant):
+    start = time.monotonic()
+    servers.add_local_pods(site.local, SERVICE)
+    clients.settle(site.client)
+    title = f"Local pods return, no annotation ({variant})"
+    measured.moved(title, clients, start, site.client, worst=50)
+    for name in CLIENTS:
+        assert [one.cluster for one in clients.since(start, name)].count(FAILED) <= 1, name

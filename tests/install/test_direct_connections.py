@@ -18,7 +18,7 @@ from .direct_checks import (
     CHECKS,
     CLOSING,
 )
-from .open_connections import stay_in_north
+from .open_connections import come_home_by_default, stay_in_north
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_only=True)]
 
@@ -27,6 +27,10 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900, func_o
 @pytest.mark.parametrize("check", CHECKS)
 def test_direct_connections_to_pod_addresses(with_node_agents, measured, check, via):
     check(Site(with_node_agents, via=via), measured)
+
+
+def test_the_connections_of_a_gateway_come_home_by_default(with_node_agents, measured):
+    come_home_by_default(Site(with_node_agents, via="ingress"), measured)
 
 
 def test_an_open_round_robin_channel_stops_calling_a_dark_region(with_node_agents):

@@ -42,7 +42,7 @@ def test_open_connections_to_pod_addresses(with_node_agents, measured, check, cl
     check(Site(with_node_agents, client), measured)
 
 
-def test_pools_leave_unready_local_pods_only_once_none_is_ready(site, measured):
+def test_pools_leave_unready_local_pods_only_once_none_is_ready_and_return_later(site, measured):
     with site.connected(), servers.gated_pod(site.local, site.client) as fail_first:
         servers.add_local_pods(site.local, SERVICE, servers.GATED)
         time.sleep(QUIET)  # The failback ends.
@@ -58,6 +58,7 @@ def test_pools_leave_unready_local_pods_only_once_none_is_ready(site, measured):
             clients.settle("north")
             title = "All local pods turn unready, no annotation"
             measured.moved(title, clients, start, "north", worst=50)
+            open_connections.come_home(site, clients, measured, "after a failover")
 
 
 def test_pools_leave_a_cluster_that_a_new_failover_list_forbids(site, measured):

@@ -9,6 +9,7 @@ from replicator.dataplane.connections.dispatcher import TIMERS_KEY
 from replicator.dataplane.node_agent import orders
 from testbed.install import node_agents, outages, workload
 from testbed.install.clusters import NAMESPACE, READY, RECOVERY, Cluster, in_parallel
+from testbed.install.load import FAILED
 from testbed.install.stock import servers
 from testbed.install.stock.scenarios import SERVICE, Site
 from testbed.install.traffic import sending
@@ -16,6 +17,7 @@ from testbed.install.workload import HEALTHY, SCOPE, WEB, WITHOUT_NORTH
 from testbed.nodes import faults
 from testbed.waiting import wait_for
 
+from . import udp_service
 from .diagnosis import diagnosed, pods_unreachable
 from .releases import CRDS, in_two_waves, load, uninstall
 
@@ -136,6 +138,31 @@ def inherit_outages(old, traffic, east, west, north):
             diagnosed(east, pods_unreachable(north))
         with traffic.lossless():
             traffic.settles(HEALTHY, within=RECOVERY)
+
+
+@pytest.mark.timeout(1500, func_only=True)
+def test_an_upgrade_and_a_rollback_without_node_agents_disturb_neither_pools_nor_udp(
+    stock, release, east, west, north
+):
+    """East rewrites the slices of the Service with TCP and UDP ports, in which west is unused."""
+    clusters, site = stock.values(), Site(stock)
+    in_parallel(uninstall, clusters)
+    in_parallel(release.install, clusters)
+    with udp_service.deployed_in(east, west, north), site.connected() as pools:
+        udp_service.scale(east, 0)
+        with udp_service.connected(east, to=north) as mixed:
+            with mixed.new_tcp.lossless():
+                for replace_agents in (release.upgrade, release.roll_back):
+                    in_two_waves(replace_agents, clusters)
+                    east.agree()
+                    assert not east.agents("get", "daemonsets", "--output=name")
+                    mixed.new_tcp.holds({udp_service.NAME: {"north"}}, AFTER_HANDOVER)
+            pools.assert_undisturbed("north")
+            assert udp_service.all_replies(mixed.open_tcp) == {"north"}
+            assert udp_service.all_replies(mixed.udp) <= {"north", FAILED}
+            assert udp_service.longest_silence(mixed.udp) <= 1
+            with outages.drained(east, "north"):
+                udp_service.wait_until_only(mixed.udp, west)
 
 
 def test_node_agents_of_the_previous_release_close_dead_connections_under_the_new_leader(
