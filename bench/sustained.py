@@ -15,15 +15,46 @@ from bench import etcd
 from bench.worlds import Bench, counter, row_of, started
 from clusters.runtime.clock import SystemClock
 from replicator.lab.chaos.etcd_members import text
-from replicator.lab.harness import summary
 from replicator.lab.harness.processes import Churn
 from replicator.lab.harness.relay import REGIONS
+from replicator.lab.harness.summary import Reading
 
 _SERVICES, _ENDPOINTS, _FAR_ABOVE = 1000, 20, 20_000.0
 _CALM = 5.0
 _LATE_SECONDS = 120.0
 _AT_ONCE = 256
 _PUT = b'{"key":"%s","value":"dXMtZWFzdC0x"}'
+
+
+type Versions = dict[str, tuple[int, int]]
+
+
+def _position(reading: Reading, reader: str, origin: str) -> tuple[int, int] | None:
+    """Return the (epoch, stamp) of ``origin`` that ``reader`` has committed, if any."""
+    rows = reading.get(reader, {}).get("clusters", [])
+    head = next((row["head"] for row in rows if row["cluster"] == origin), None)
+    if head is None:
+        return None
+    return int(head["epoch"]), int(head["stamp"].rpartition(":")[2])
+
+
+def own_versions(reading: Reading) -> Versions:
+    """Return each region's own published (epoch, stamp)."""
+    return {
+        region: position
+        for region in reading
+        if (position := _position(reading, region, region)) is not None
+    }
+
+
+def reached(reading: Reading, wanted: Versions) -> bool:
+    """Whether every region has committed every origin at least up to ``wanted``."""
+    for reader in wanted:
+        for origin, version in wanted.items():
+            position = _position(reading, reader, origin)
+            if position is None or position < version:
+                return False
+    return True
 
 
 async def _arrived(world: Bench, seconds: float) -> tuple[int, float]:
@@ -36,7 +67,7 @@ async def _arrived(world: Bench, seconds: float) -> tuple[int, float]:
         events = counter(reading[writer]) if writer in reading else 0
         began = began or clock.monotonic() * (events > 0)
         over = 0 < events == before and len(reading) == len(REGIONS)
-        if over and summary.reached(reading, summary.own_versions(reading)):
+        if over and reached(reading, own_versions(reading)):
             return events, clock.monotonic() - began
         before = events
         await clock.sleep(0.2)

@@ -279,7 +279,7 @@ class ReplicaMesh(Stage):
 
     def connect(self, dialler: str, listener: str, delay: float = 0.01) -> Link:
         for route in ((dialler, listener), (listener, dialler)):
-            self.network.set_delay(route, delay)
+            self.network.delays[route] = delay
         link = self.network.link(self[dialler].process, self[listener].process)
         self.open(link.listener, dialled=False)
         self.open(link.dialler, dialled=True)

@@ -179,10 +179,9 @@ class Etcd(Members, Victims):
     ) -> dict[str, Any] | None:
         """Call the JSON gateway. Return None on a timeout or an error response."""
         url = f"http://{self.address(region)}/v3/{what}"
-        patience = _TIMEOUT_SECONDS
         try:
             async with (
-                aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(patience)) as session,
+                aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(_TIMEOUT_SECONDS)) as session,
                 session.post(url, json=body) as answer,
             ):
                 response_body: dict[str, Any] = await answer.json()

@@ -131,19 +131,15 @@ async def _limited(pid: int, what: int, most: int) -> AsyncIterator[None]:
         resource.prlimit(pid, what, (soft, hard))
 
 
-@asynccontextmanager
-async def _no_memory(world: ChaosWorld, fault: Fault) -> AsyncIterator[None]:
+def _no_memory(world: ChaosWorld, fault: Fault) -> AbstractAsyncContextManager[None]:
     pid = world.pid(fault.region)
     pages = int((Path("/proc") / str(pid) / "statm").read_text(encoding="ascii").split()[0])
-    async with _limited(pid, resource.RLIMIT_AS, pages * resource.getpagesize()):
-        yield
+    return _limited(pid, resource.RLIMIT_AS, pages * resource.getpagesize())
 
 
-@asynccontextmanager
-async def _disk_full(world: ChaosWorld, fault: Fault) -> AsyncIterator[None]:
+def _disk_full(world: ChaosWorld, fault: Fault) -> AbstractAsyncContextManager[None]:
     most = (world.home(fault.region) / "agent.log").stat().st_size + _LOG_HEADROOM
-    async with _limited(world.pid(fault.region), resource.RLIMIT_FSIZE, most):
-        yield
+    return _limited(world.pid(fault.region), resource.RLIMIT_FSIZE, most)
 
 
 @asynccontextmanager
@@ -166,12 +162,6 @@ async def _certificate_ended(world: ChaosWorld, fault: Fault) -> AsyncIterator[N
     world.relays.reset(fault.region)
     yield
     world.certify(fault.region, CLUSTER_DAYS)
-
-
-@asynccontextmanager
-async def _second_writer(world: ChaosWorld, fault: Fault) -> AsyncIterator[None]:
-    async with world.twin(fault.region):
-        yield
 
 
 @asynccontextmanager
@@ -211,7 +201,7 @@ FAULTS: dict[Kind, Injector] = {
     Kind.CLOCK_STEP: _clock,
     Kind.CLOCK_DRIFT: _clock,
     Kind.CERTIFICATE_ENDED: _certificate_ended,
-    Kind.SECOND_WRITER: _second_writer,
+    Kind.SECOND_WRITER: lambda world, fault: world.twin(fault.region),
     Kind.REGION_LOST: _region_lost,
     Kind.REGION_DARK: _region_dark,
     Kind.POD_NETWORK_CUT: _pod_network_cut,

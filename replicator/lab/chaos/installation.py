@@ -166,15 +166,10 @@ class Installation:
         if status is None:
             troubles.append(f"{region} does not respond")
         else:
-            findings = (
-                finding
-                for finding in findings_of(as_status(status))
-                if not finding.has(Trait.LASTING)
-            )
             troubles += [
                 f"{region}: {finding.message}"
-                for finding in findings
-                if not finding.is_about_workload
+                for finding in findings_of(as_status(status))
+                if not (finding.has(Trait.LASTING) or finding.is_about_workload)
             ]
         return View(tuple(troubles), None if slices is None else shown(slices["items"]))
 

@@ -1,8 +1,8 @@
 """Collects committed changes from each agent's watch API, with one thread per agent."""
 
-import threading
 from collections import deque
 from collections.abc import Mapping
+from threading import Event, Thread
 from typing import Any
 
 from replicator.address import Address
@@ -28,22 +28,19 @@ class Streams:
 
     def __init__(self, agents: Mapping[str, Address]) -> None:
         self._received: dict[str, deque[Change]] = {region: deque() for region in agents}
-        self._over = threading.Event()
-        self._threads = [
-            threading.Thread(target=self._follow, args=pair, name=f"watch-{pair[0]}", daemon=True)
-            for pair in agents.items()
-        ]
+        self._over = Event()
+        self._agents = agents
 
     def start(self) -> None:
-        for thread in self._threads:
-            thread.start()
+        for region in self._agents:
+            Thread(target=self._follow, args=(region,), name=f"watch-{region}", daemon=True).start()
 
     def stop(self) -> None:
         """Stop reconnecting. Open streams end when their agents exit."""
         self._over.set()
 
-    def _follow(self, region: str, address: Address) -> None:
-        client = AgentClient(address, patience=_TIMEOUT_SECONDS)
+    def _follow(self, region: str) -> None:
+        client = AgentClient(self._agents[region], patience=_TIMEOUT_SECONDS)
         while not self._over.wait(_RETRY_SECONDS):
             try:
                 for event in client.watch(Selection()):

@@ -13,14 +13,9 @@ from replicator.config import load_config
 from replicator.daemon.surroundings import Surroundings
 from replicator.lab.demo.network import FILE, ProbeDialer
 
-
-def main(path: Path) -> None:
-    """Run the agent of a configuration file."""
+if __name__ == "__main__":
+    path = Path(sys.argv[2])
     clock = SystemClock()
     config = load_config(path, os.environ)
     dialer = ProbeDialer(path.parent.with_name(FILE), config.cluster, clock)
     run_agent(path, clock, Surroundings(dial=dialer.dial))
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[2]))

@@ -5,6 +5,7 @@ import random
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from itertools import takewhile
 
 from clusters.runtime.clock import Clock
 from replicator.lab.demo.network import Pod
@@ -40,12 +41,8 @@ class Client:
 
     def since(self, moment: float) -> list[Request]:
         """Return the requests sent at or after ``moment``, in order."""
-        recent = []
-        for request in reversed(self.requests):
-            if request.sent < moment:
-                break
-            recent.append(request)
-        return recent[::-1]
+        recent = takewhile(lambda request: request.sent >= moment, reversed(self.requests))
+        return list(recent)[::-1]
 
     async def run(self, world: DemoWorld, clock: Clock, seed: int) -> None:
         """Send requests until cancelled, each to a random endpoint and without retries."""
@@ -64,11 +61,6 @@ class Client:
                 pods = world.endpoints(self.region, remote=not self.local_only)
                 group.create_task(send(request, rng.choice(pods) if pods else None))
                 await clock.sleep(max(0.0, request.sent + 1 / PER_SECOND - clock.monotonic()))
-
-
-def clients_of(regions: tuple[str, ...]) -> list[Client]:
-    """Return a client for each region, then a local-only one in the first region."""
-    return [*map(Client, regions), Client(regions[0], local_only=True)]
 
 
 def moved_at(requests: Iterable[Request], away_from: str) -> float | None:

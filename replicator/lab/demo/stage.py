@@ -8,7 +8,7 @@ from pathlib import Path
 
 from clusters.runtime.clock import Clock, race
 from replicator.errors import CheckFailedError
-from replicator.lab.demo.clients import PER_SECOND, clients_of
+from replicator.lab.demo.clients import PER_SECOND, Client
 from replicator.lab.demo.picture import Picture
 from replicator.lab.demo.screen import Screen
 from replicator.lab.demo.workload import CART, NAMESPACE, WITHOUT_CART
@@ -43,7 +43,8 @@ class Stage:
         self.clock = clock
         self.screen = screen
         self.world = world
-        self.clients = clients_of(world.regions)
+        self.clients = [*map(Client, world.regions), Client(world.regions[0], local_only=True)]
+        """A client for each region, then a local-only one in the first region."""
         self.began = clock.monotonic()
         """When the clients started."""
 

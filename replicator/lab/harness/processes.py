@@ -75,10 +75,6 @@ def hold_port() -> socket.socket:
     return held
 
 
-def _port_of(held: socket.socket) -> int:
-    return int(held.getsockname()[1])
-
-
 class World:
     """The agents and relays of all regions. Always call :meth:`stop` after :meth:`start`."""
 
@@ -111,7 +107,7 @@ class World:
     def _port(self) -> int:
         held = hold_port()
         self._held.append(held)
-        return _port_of(held)
+        return int(held.getsockname()[1])
 
     def home(self, region: str) -> Path:
         """Return the directory of a region's agent."""

@@ -12,7 +12,6 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Callable, Mapping
-from typing import Protocol
 
 from clusters.runtime.clock import Clock
 
@@ -51,22 +50,6 @@ Propagation in fibre accounts for about two thirds of each value.
 """
 
 
-class Sink(Protocol):
-    """The part of :class:`asyncio.StreamWriter` that a lane uses."""
-
-    def write(self, data: bytes) -> None:
-        """Queue bytes."""
-        ...
-
-    def write_eof(self) -> None:
-        """Close the sending side."""
-        ...
-
-    async def drain(self) -> None:
-        """Wait until more may be written."""
-        ...
-
-
 class Lane:
     """One direction of one connection."""
 
@@ -77,17 +60,13 @@ class Lane:
         self._clock = clock
         self._limit = limit
         self._in_flight: deque[tuple[float, bytes]] = deque()
-        self._bytes = 0
+        self.under_way = 0
+        """The number of bytes in flight."""
         self._changed = asyncio.Event()
         self.hole = False
         """Whether all data is discarded."""
 
-    @property
-    def under_way(self) -> int:
-        """The number of bytes in flight."""
-        return self._bytes
-
-    async def carry(self, source: asyncio.StreamReader, sink: Sink) -> None:
+    async def carry(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         """Copy ``source`` to ``sink``. Raise :class:`OSError` if either side fails.
 
         During a partition, the end of the stream is not passed to ``sink``.
@@ -101,13 +80,13 @@ class Lane:
         while data:
             data = await source.read(CHUNK)
             self._in_flight.append((self._clock.monotonic() + self.delay, data))
-            self._bytes += len(data)
+            self.under_way += len(data)
             self._changed.set()
-            while self._bytes >= self._limit and not self.hole:
+            while self.under_way >= self._limit and not self.hole:
                 self._changed.clear()
                 await self._changed.wait()
 
-    async def _deliver(self, sink: Sink) -> None:
+    async def _deliver(self, sink: asyncio.StreamWriter) -> None:
         while True:
             while not self._in_flight:
                 self._changed.clear()
@@ -115,7 +94,7 @@ class Lane:
             due, data = self._in_flight[0]
             await self._clock.sleep(max(0.0, due - self._clock.monotonic()))
             self._in_flight.popleft()
-            self._bytes -= len(data)
+            self.under_way -= len(data)
             self._changed.set()
             if self.hole:
                 if not data:
@@ -165,8 +144,8 @@ class DelayingRelay:
         self._clock = clock
         self._is_cut = False
         self._server: asyncio.Server | None = None
-        self._handlers: set[asyncio.Task[None]] = set()
-        self._connections: set[_Connection] = set()
+        self.connections: dict[_Connection, asyncio.Task[None]] = {}
+        """Each connection, including unanswered ones, with the task that handles it."""
 
     async def start(self) -> int:
         """Listen on a free loopback port and return it."""
@@ -177,7 +156,7 @@ class DelayingRelay:
         if self._server is None:
             return
         self._server.close()
-        handlers = tuple(self._handlers)
+        handlers = tuple(self.connections.values())
         for handler in handlers:
             handler.cancel()
         await asyncio.gather(*handlers, return_exceptions=True)
@@ -186,43 +165,37 @@ class DelayingRelay:
     def cut(self, ways: Ways = BOTH) -> None:
         """Discard data in these directions, and leave new connections unanswered."""
         self._is_cut = True
-        for connection in self._connections:
+        for connection in self.connections:
             connection.cut(ways)
 
     def heal(self) -> None:
         """Forward new connections again, and reset those that discarded data."""
         self._is_cut = False
-        for connection in self._connections:
+        for connection in self.connections:
             if connection.hole:
                 connection.end()
 
     def slow(self, seconds: float) -> None:
         """Set the delay that is added to the base delay in each direction."""
         self._delay = self._base_delay + seconds
-        for connection in self._connections:
+        for connection in self.connections:
             for lane in connection.lanes:
                 lane.delay = self._delay
 
     def reset(self) -> None:
         """Reset all current connections. New ones are still forwarded."""
-        for connection in tuple(self._connections):
+        for connection in tuple(self.connections):
             connection.cut()
             connection.end()
-
-    @property
-    def connections(self) -> int:
-        """The number of connections, including unanswered ones."""
-        return len(self._connections)
 
     async def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Forward an accepted connection until it closes."""
         task = asyncio.current_task()
         assert task is not None  # noqa: S101 - a handler runs in its task
-        self._handlers.add(task)
         connection = _Connection(
             writer, (Lane(self._delay, self._clock), Lane(self._delay, self._clock))
         )
-        self._connections.add(connection)
+        self.connections[connection] = task
         if self._is_cut:
             connection.cut()
         try:
@@ -231,8 +204,7 @@ class DelayingRelay:
             connection.cut()  # A side failed or the relay stopped: discard the remaining data.
         finally:
             connection.end()
-            self._connections.discard(connection)
-            self._handlers.discard(task)
+            del self.connections[connection]
 
     async def _carry(
         self, connection: _Connection, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -281,11 +253,6 @@ class RelayMesh:
     ) -> None:
         """Forward a connection that another listener accepted."""
         await self._relays[here, there].accept(reader, writer)
-
-    @property
-    def connections(self) -> int:
-        """The number of connections on all relays, including unanswered ones."""
-        return sum(relay.connections for relay in self._relays.values())
 
     def cut(self, region: str, to: str | None = None, *, one_way: bool = False) -> None:
         """Partition ``region`` from ``to`` or all others. ``one_way`` drops only outbound data."""

@@ -7,12 +7,6 @@ from collections.abc import Mapping
 from typing import Any
 
 type Reading = Mapping[str, Mapping[str, Any]]
-type Versions = dict[str, tuple[int, int]]
-
-
-def _row(reading: Reading, reader: str, origin: str) -> Mapping[str, Any] | None:
-    rows = reading.get(reader, {}).get("clusters", [])
-    return next((row for row in rows if row["cluster"] == origin), None)
 
 
 def linked(reading: Reading) -> int:
@@ -25,36 +19,8 @@ def linked(reading: Reading) -> int:
 
 def complete(reading: Reading, services: int) -> int:
     """Count the regions that have ``services`` services of every region, including their own."""
-    return sum(
-        all(
-            (row := _row(reading, reader, origin)) is not None and row["services"] >= services
-            for origin in reading
-        )
-        for reader in reading
+    stocked = (
+        {row["cluster"] for row in status["clusters"] if row["services"] >= services}
+        for status in reading.values()
     )
-
-
-def own_versions(reading: Reading) -> Versions:
-    """Return each region's own published (epoch, stamp)."""
-    return {
-        region: position
-        for region in reading
-        if (position := _position(_row(reading, region, region))) is not None
-    }
-
-
-def _position(row: Mapping[str, Any] | None) -> tuple[int, int] | None:
-    head = None if row is None else row["head"]
-    if head is None:
-        return None
-    return int(head["epoch"]), int(head["stamp"].rpartition(":")[2])
-
-
-def reached(reading: Reading, wanted: Versions) -> bool:
-    """Whether every region has committed every origin at least up to ``wanted``."""
-    for reader in wanted:
-        for origin, version in wanted.items():
-            position = _position(_row(reading, reader, origin))
-            if position is None or position < version:
-                return False
-    return True
+    return sum(origins >= reading.keys() for origins in stocked)

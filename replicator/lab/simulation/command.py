@@ -2,7 +2,6 @@
 
 import time
 from collections import Counter
-from collections.abc import Iterable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, TextIO
@@ -111,14 +110,6 @@ class _Search:
         rows.append(["simulated seconds per CPU second", f"{speed:.1f}"])
         table(["runs", str(self.runs)], rows, right=(1,))
         say(f"{len(self.failed)} of {self.runs} runs violated a property")
-
-
-def _plans(search: _Search, seeds: Iterable[int], plan: Path | None, trace: Path | None) -> None:
-    if plan is not None:
-        search.count(_traced(load(read_file(str(plan)).decode("utf-8", "replace")), trace))
-        return
-    for seed in seeds:
-        search.seed(seed, trace)
 
 
 def _only(only: str | None, drop: str | None, plan: Plan) -> tuple[int, ...] | None:
@@ -237,7 +228,11 @@ def simulate(  # noqa: PLR0913 - one argument per option
     )
     search = _Search(shape, cut, shrink=shrink)
     began = time.process_time()
-    _plans(search, chosen, plan, trace)
+    if plan is None:
+        for number in chosen:
+            search.seed(number, trace)
+    else:
+        search.count(_traced(load(read_file(str(plan)).decode("utf-8", "replace")), trace))
     if save is not None:
         write_file(save, (search.plan or cut.apply(first)).dump())
     if output is SummaryFormat.JSON:

@@ -5,8 +5,7 @@ so a crash loses a suffix of them.
 """
 
 from collections import deque
-from copy import copy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from crdt import Entry, Origin, OriginSet, StampClock
 from crdt.entries import ADD
@@ -90,14 +89,14 @@ class Disk:
 
     def copied(self) -> Disk:
         """Return a copy of the synced data."""
-        remotes = {origin: (store, dict(rows)) for origin, (store, rows) in self.remotes.items()}
-        same = copy(self)
-        same.rows = dict(self.rows)
-        same.remotes = remotes
-        same.facts = dict(self.facts)
-        same.unsynced = deque()
-        same.rotten = set(self.rotten)
-        return same
+        return replace(
+            self,
+            rows=dict(self.rows),
+            remotes={origin: (store, dict(rows)) for origin, (store, rows) in self.remotes.items()},
+            facts=dict(self.facts),
+            unsynced=deque(),
+            rotten=set(self.rotten),
+        )
 
     def restored_own(self, origin: Origin, signer: Signer) -> OwnOrigin:
         """Restore the local origin, asserting that its entries match its head."""

@@ -85,7 +85,8 @@ class Network:
     def __init__(self, plan: Plan, timer: Timer) -> None:
         self._plan = plan
         self._timer = timer
-        self._delays: dict[tuple[str, str], float] = {}
+        self.delays: dict[tuple[str, str], float] = {}
+        """The delay of each route, drawn on its first use unless it was set before."""
         self._links: dict[tuple[str, str], int] = {}
         """The number of links ever opened between each pair of processes."""
         self._blocked: dict[tuple[str, str], int] = {}
@@ -98,31 +99,26 @@ class Network:
     def delay(self, sender: str, receiver: str) -> float:
         """Return the one-way delay in seconds. The two directions differ."""
         route = (sender, receiver)
-        known = self._delays.get(route)
+        known = self.delays.get(route)
         if known is None:
             rng = random.Random(f"{self._plan.seed}/route/{sender}/{receiver}")  # noqa: S311 - seeded, not secret
-            known = self._delays[route] = rng.uniform(0.0005, self._plan.delay)
+            known = self.delays[route] = rng.uniform(0.0005, self._plan.delay)
         return known
-
-    def set_delay(self, route: tuple[str, str], seconds: float) -> None:
-        """Set the delay of frames sent from now on."""
-        self._delays[route] = seconds
 
     def block(self, route: tuple[str, str], *, dead: bool) -> None:
         """Block a route. With ``dead``, its current links and their frames are lost."""
         self._blocked[route] = self._blocked.get(route, 0) + 1
         if dead:
-            for pipe in self._pipes.values():
-                pipe.dead = pipe.dead or pipe.route == route
+            for pipe in self._on(route):
+                pipe.dead = True
 
     def unblock(self, route: tuple[str, str]) -> list[Pipe]:
         """Remove one block, and return the stalled pipes that can resume."""
         left = self._blocked[route] = self._blocked[route] - 1
-        return (
-            []
-            if left
-            else [pipe for pipe in self._pipes.values() if pipe.route == route and pipe.missed]
-        )
+        return [] if left else [pipe for pipe in self._on(route) if pipe.missed]
+
+    def _on(self, route: tuple[str, str]) -> list[Pipe]:
+        return [pipe for pipe in self._pipes.values() if pipe.route == route]
 
     def blocked(self, route: tuple[str, str]) -> bool:
         return self._blocked.get(route, 0) > 0
@@ -134,20 +130,13 @@ class Network:
     def unlimit(self, route: tuple[str, str], rate: int) -> list[Pipe]:
         """Remove one limit. Return the pipes whose frames now arrive within one delay."""
         self._rates[route].remove(rate)
-        hastened = [
-            pipe
-            for pipe in self._pipes.values()
-            if pipe.route == route and pipe.free_at > self._now
-        ]
-        arrival = self._now + self.delay(*route)
+        now = self._timer.now
+        hastened = [pipe for pipe in self._on(route) if pipe.free_at > now]
+        arrival = now + self.delay(*route)
         for pipe in hastened:
-            pipe.free_at = self._now
+            pipe.free_at = now
             pipe.queue = deque((min(at, arrival), frame) for at, frame in pipe.queue)
         return hastened
-
-    @property
-    def _now(self) -> float:
-        return self._timer.now
 
     def link(self, dialler: Process, listener: Process) -> Link:
         """Create a link whose ends are not open yet."""
@@ -183,9 +172,8 @@ class Network:
 
     def between(self, cluster: str, other: str) -> list[Link]:
         """Return the links between two clusters with at least one open end."""
-        pair = ({cluster, other}, {other, cluster})
-        links = {id(pipe.link): pipe.link for pipe in self._pipes.values() if {*pipe.route} in pair}
-        return list(links.values())
+        links = (pipe.link for pipe in self._pipes.values() if {*pipe.route} == {cluster, other})
+        return list(dict.fromkeys(links))
 
     def post(self, pipe: Pipe, frame: bytes | None) -> float | None:
         """Send a frame, or None to end the stream. Return its delay, or None if it is lost."""

@@ -5,6 +5,7 @@ the network are queued in ``woken`` and ``closing``.
 """
 
 import random
+from collections import Counter
 from dataclasses import replace
 from functools import cached_property
 
@@ -35,8 +36,6 @@ from replicator.lab.simulation.versions import (
     stated_by,
     unknown_elements,
 )
-
-_FSYNC_SECONDS = (0.001, 0.02)
 
 
 class _Replica(Replica):
@@ -70,7 +69,7 @@ class Process:
         self.closing: list[int] = []
         self.dialling: set[str] = set()
         """Peers with an active reconnect task."""
-        self.notices: dict[str, int] = {}
+        self.notices = Counter[str]()
         self.changed: list[Changed] = []
         """Change notifications since the monitor's last check."""
         self.dropped: list[Origin] = []
@@ -175,10 +174,6 @@ class Process:
         self.free_at = now + self.loop.window
         return self.sealed
 
-    def fsync_seconds(self) -> float:
-        """Draw the duration of one disk sync."""
-        return self.rng.uniform(*_FSYNC_SECONDS)
-
     def store(self) -> None:
         """Write the sealed batch to disk."""
         assert self.sealed is not None  # noqa: S101 - called once after seal
@@ -229,7 +224,7 @@ class Process:
         self.closing.append(number)
 
     def log(self, notice: Notice) -> None:
-        self.notices[notice.event] = self.notices.get(notice.event, 0) + 1
+        self.notices[notice.event] += 1
 
     def handle_query(self, effect: Spoken) -> None:
         """Do nothing: remote queries are not simulated."""

@@ -162,13 +162,9 @@ def _converge(world: World) -> float:
     return world.now - begun
 
 
+@collection_paused()  # It costs a tenth of a run, and a run creates few cycles.
 def run(plan: Plan, trace: Trace | None = None) -> SimulationReport:
     """Run a plan to its end or first violation. ``trace`` receives every event."""
-    with collection_paused():  # It costs a tenth of a run, and a run creates few cycles.
-        return _run(plan, trace)
-
-
-def _run(plan: Plan, trace: Trace | None) -> SimulationReport:
     world = World(plan, trace)
     for step in plan.steps:
         world.at(step.at, lambda step=step: perform(world, step))  # type: ignore[misc]  # mypy cannot infer the lambda
@@ -196,10 +192,8 @@ def _where(error: Exception) -> str:
 
 
 def _report(world: World, failure: Found | None, rested_after: float | None) -> SimulationReport:
-    notices: Counter[str] = Counter()
+    notices = sum((process.notices for process in world.running()), Counter[str]())
     entries = world.entries + sum(process.entries for process in world.running())
-    for process in world.running():
-        notices.update(process.notices)
     digest = (
         "" if failure else next(iter(world.processes.values())).replica.announcements.digest().hex()
     )

@@ -15,6 +15,7 @@ from replicator.lab.simulation.process import Process
 from replicator.lab.simulation.region import Site
 
 _SYNC_SECONDS = _REVIEW_SECONDS = 2.0
+_FSYNC_SECONDS = (0.001, 0.02)
 _TWIN_SKEW_NS = 1_234_567
 """A duplicate agent runs on another machine, with a slightly different clock."""
 _REFUSALS = 6
@@ -120,7 +121,7 @@ class World(Stage):
     def _seal(self, process: Process) -> None:
         if process.alive:
             self.seal(process)
-            self.at(process.fsync_seconds(), lambda: self._store(process))
+            self.at(process.rng.uniform(*_FSYNC_SECONDS), lambda: self._store(process))
 
     def _store(self, process: Process) -> None:
         if process.alive:

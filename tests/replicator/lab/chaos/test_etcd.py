@@ -164,7 +164,7 @@ async def test_members_reach_each_other_through_the_relay_between_them(etcd: Fak
     reader, writer = await asyncio.open_connection(*proxy)
     writer.write(f"CONNECT {etcd.hosts(THERE)[0]}:2380 HTTP/1.1\r\n\r\n".encode())
     assert await reader.read(99) == b"HTTP/1.1 200 OK\r\n\r\n"
-    assert etcd.relays._relays[HERE, THERE].connections == 1
+    assert len(etcd.relays._relays[HERE, THERE].connections) == 1
     assert await reader.read(99) == b"member"
     writer.close()
     server.close()

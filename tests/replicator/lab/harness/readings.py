@@ -14,3 +14,15 @@ def status(*rows, ready=True, peers=()):
         "clusters": list(rows),
         "peers": [{"state": state} for state in peers],
     }
+
+
+def two_regions(**of_mesa):
+    """Return the statuses of two converged regions, with overrides for mesa."""
+    return {
+        "fjord": status(cluster("fjord"), cluster("mesa"), peers=("connected",)),
+        "mesa": status(
+            cluster("fjord"),
+            cluster("mesa"),
+            **{"peers": ("connected",)} | of_mesa,
+        ),
+    }

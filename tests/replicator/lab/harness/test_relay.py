@@ -233,7 +233,7 @@ async def test_an_unreachable_target_resets_the_client_connection(network: Loopb
     reader, _ = await network.dial(port)
     with pytest.raises(ConnectionResetError):
         await line_of(reader)
-    await eventually(lambda: relay.connections == 0)
+    await eventually(lambda: len(relay.connections) == 0)
 
 
 async def test_a_cut_drops_bytes_and_healing_resets_the_connection(
@@ -252,7 +252,7 @@ async def test_a_cut_drops_bytes_and_healing_resets_the_connection(
     relay.heal()
     with pytest.raises(ConnectionResetError):
         await answer
-    await eventually(lambda: relay.connections == 0)
+    await eventually(lambda: len(relay.connections) == 0)
     reader, writer = await network.dial(port)
     writer.write(b"after\n")
     assert await line_of(reader) == b"AFTER\n"
@@ -270,12 +270,12 @@ async def test_a_connection_during_a_cut_hangs_and_is_freed_when_closed(
     relay.cut()
     reader, writer = await network.dial(port)
     writer.write(b"client hello")
-    await eventually(lambda: relay.connections == 1)
+    await eventually(lambda: len(relay.connections) == 1)
     answer = asyncio.ensure_future(reader.read())
     await network.clock.settle()
     assert not answer.done()
     writer.close()
-    await eventually(lambda: relay.connections == 0)
+    await eventually(lambda: len(relay.connections) == 0)
     assert dialled == []
     assert await answer == b""
 
@@ -288,7 +288,7 @@ async def test_stopping_the_relay_resets_its_open_connections(network: LoopbackN
     await relay.stop()
     with pytest.raises(ConnectionResetError):
         await line_of(reader)
-    assert relay.connections == 0
+    assert len(relay.connections) == 0
 
 
 async def test_stopping_a_relay_before_it_starts_is_a_no_op(network: LoopbackNetwork) -> None:
@@ -312,16 +312,19 @@ async def test_cutting_a_region_affects_only_its_own_links(network: LoopbackNetw
         writer.write(b"x\n")
         assert await line_of(reader) == b"X\n"
 
+    def connections() -> int:
+        return sum(len(relay.connections) for relay in mesh._relays.values())
+
     async def is_lost(here: str, there: str) -> None:
-        before = mesh.connections
+        before = connections()
         reader, writer = await network.dial(ports[here, there])
         writer.write(b"x\n")
-        await eventually(lambda: mesh.connections == before + 1)
+        await eventually(lambda: connections() == before + 1)
         answer = asyncio.ensure_future(reader.read())
         await network.clock.settle()
         assert not answer.done()
         writer.close()
-        await eventually(lambda: mesh.connections == before)
+        await eventually(lambda: connections() == before)
         assert await answer == b""
 
     mesh.cut("mesa")

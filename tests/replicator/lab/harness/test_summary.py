@@ -4,19 +4,7 @@ import pytest
 
 from replicator.lab.harness import summary
 from replicator.lab.harness.relay import REGIONS, one_way_ms
-from tests.replicator.lab.harness.readings import cluster, status
-
-
-def two_regions(**of_mesa: Any) -> dict[str, Any]:
-    """Return the statuses of two converged regions, with overrides for mesa."""
-    return {
-        "fjord": status(cluster("fjord"), cluster("mesa"), peers=("connected",)),
-        "mesa": status(
-            cluster("fjord"),
-            cluster("mesa"),
-            **{"peers": ("connected",)} | of_mesa,
-        ),
-    }
+from tests.replicator.lab.harness.readings import two_regions
 
 
 def test_the_simulated_delay_between_two_regions_is_half_their_rtt_in_each_direction() -> None:
@@ -48,19 +36,3 @@ def test_a_region_is_complete_when_it_holds_the_services_of_all() -> None:
     assert summary.complete(reading, 2) == 1
     del reading["mesa"]["clusters"][0]
     assert summary.complete(reading, 1) == 1
-
-
-def test_the_summary_of_published_versions_omits_regions_that_have_not_published() -> None:
-    reading = two_regions()
-    reading["mesa"]["clusters"][1] = cluster("mesa", stamp=None)
-    assert summary.own_versions(reading) == {"fjord": (1, 7)}
-
-
-def test_wanted_versions_are_reached_once_every_region_has_them_or_later_ones() -> None:
-    reading = two_regions()
-    assert summary.reached(reading, {"fjord": (1, 7), "mesa": (1, 6)})
-    assert not summary.reached(reading, {"fjord": (1, 8), "mesa": (1, 6)})
-    assert not summary.reached(reading, {"fjord": (2, 1), "mesa": (1, 6)})
-    reading["fjord"]["clusters"][1] = cluster("mesa", stamp=None)
-    assert not summary.reached(reading, {"fjord": (1, 7), "mesa": (1, 6)})
-    assert not summary.reached({"fjord": reading["fjord"]}, {"fjord": (1, 7), "mesa": (1, 6)})
