@@ -11,6 +11,7 @@ import json
 import socket
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import asdict
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Literal, cast, overload
 from urllib.parse import urlencode
@@ -79,10 +80,10 @@ class _Connection(http.client.HTTPConnection):
             self.sock = socket.create_connection(place, _CONNECT_SECONDS)
 
 
-def _selection_query(chosen: Selection) -> str:
-    pairs = {"namespace": chosen.namespace, "service": chosen.service, "cluster": chosen.cluster}
-    given = {name: value for name, value in pairs.items() if value is not None}
-    return f"?{urlencode(given)}" if given else ""
+def _path(name: str, **parameters: object) -> str:
+    """Return a path with a query string of the parameters that are not None."""
+    given = {key: value for key, value in parameters.items() if value is not None}
+    return f"{name}?{urlencode(given)}" if given else name
 
 
 def _with_context_hint(address: Address, cure: str) -> str:
@@ -148,14 +149,10 @@ class AgentClient:
         If ``at`` is set, queries are forwarded to that cluster's agent. ``patience`` is the read
         timeout in seconds and must exceed the heartbeat interval of a watch.
         """
-        self._address = address
+        self.address = address
         self._timeout = patience
         self._cluster = at
         self._at = "/v1" if at is None else f"/v1/at/{at}"
-
-    @property
-    def address(self) -> Address:
-        return self._address
 
     def status(self) -> StatusResponse:
         """Return the ``/v1/status`` document."""
@@ -167,53 +164,44 @@ class AgentClient:
 
     def clusters(self, within: float | None) -> list[ClusterRow]:
         """Return the rows of ``/v1/clusters``, with latencies of the last ``within`` seconds."""
-        return cast(
-            "list[ClusterRow]",
-            self.items("clusters" if within is None else f"clusters?within={within:.0f}"),
-        )
+        path = "clusters" if within is None else f"clusters?within={within:.0f}"
+        return cast("list[ClusterRow]", self.items(path))
 
     def endpoints(self, chosen: Selection) -> Iterator[EndpointItem]:
         """Stream the items of ``/v1/endpoints`` without buffering the list."""
-        return cast("Iterator[EndpointItem]", self._lines(f"endpoints{_selection_query(chosen)}"))
+        return cast("Iterator[EndpointItem]", self._lines(_path("endpoints", **asdict(chosen))))
 
     def routed(self, chosen: Selection) -> Iterator[EndpointItem]:
         """Stream the items of ``/v1/routed``: the endpoints after routing."""
-        return cast("Iterator[EndpointItem]", self._lines(f"routed{_selection_query(chosen)}"))
+        return cast("Iterator[EndpointItem]", self._lines(_path("routed", **asdict(chosen))))
 
     def explain(self, namespace: str, service: str, address: str | None) -> Explanation:
         """Return the ``/v1/explain`` document."""
-        query = {"namespace": namespace, "service": service}
-        query |= {} if address is None else {"address": address}
-        return cast("Explanation", self._get(f"explain?{urlencode(query)}"))
+        path = _path("explain", namespace=namespace, service=service, address=address)
+        return cast("Explanation", self._get(path))
 
     def endpoint_history(
         self, namespace: str, service: str, address: str | None
     ) -> EndpointHistory:
         """Return the ``/v1/endpoint-history`` document."""
-        query = {"namespace": namespace, "service": service}
-        query |= {} if address is None else {"address": address}
-        return cast("EndpointHistory", self._get(f"endpoint-history?{urlencode(query)}"))
+        path = _path("endpoint-history", namespace=namespace, service=service, address=address)
+        return cast("EndpointHistory", self._get(path))
 
     def past_routes(self, since_ns: int, after: str) -> PastRoutes:
         """Return one page of ``/v1/past-routes``."""
-        return cast(
-            "PastRoutes", self._get(f"past-routes?{urlencode({'since': since_ns, 'after': after})}")
-        )
+        return cast("PastRoutes", self._get(_path("past-routes", since=since_ns, after=after)))
 
     def probe(self, namespace: str, service: str, address: str | None) -> ProbeReport:
         """Have the agent connect to a service's remote endpoints (``POST /v1/probe``)."""
         wanted = {"namespace": namespace, "service": service, "address": address}
-        with self._request("/v1/probe", json.dumps(wanted).encode()) as response:
-            report = self._object(response.read(LONGEST_ANSWER))
+        report = self._post("/v1/probe", wanted, LONGEST_ANSWER)
         if not all(isinstance(report.get(key), list) for key in ("results", "skipped")):
             raise self._invalid_response("no probe results")
         return cast("ProbeReport", report)
 
     def changes(self, cluster: str, after: int) -> StatedChanges:
         """Return the ``/v1/changes`` document."""
-        return cast(
-            "StatedChanges", self._get(f"changes?{urlencode({'cluster': cluster, 'after': after})}")
-        )
+        return cast("StatedChanges", self._get(_path("changes", cluster=cluster, after=after)))
 
     def impact(self, query: Json) -> Impact:
         """Return one page of ``/v1/impact``."""
@@ -241,14 +229,11 @@ class AgentClient:
         The admission of a new cluster whose name resembles a known one must be ``confirmed``.
         """
         path = "/v1/decisions?confirmed=1" if confirmed else "/v1/decisions"
-        with self._request(path, json.dumps(decision).encode()) as response:
-            return cast("TakenDecision", self._object(response.read()))
+        return cast("TakenDecision", self._post(path, decision))
 
     def release(self, cluster: str | None, service: str | None) -> Released:
         """Apply deferred withdrawals (``POST /v1/release``)."""
-        wanted = {"cluster": cluster, "service": service}
-        with self._request("/v1/release", json.dumps(wanted).encode()) as response:
-            return cast("Released", self._object(response.read()))
+        return cast("Released", self._post("/v1/release", {"cluster": cluster, "service": service}))
 
     def watch(self, chosen: Selection) -> Generator[ChangeEvent]:
         """Yield changes as they are committed, subscribing on the first iteration.
@@ -257,10 +242,10 @@ class AgentClient:
         the agent closes it or times out, and :class:`~replicator.errors.LaggedError` if this reader
         falls behind.
         """
-        with self._request(f"/v1/watch{_selection_query(chosen)}") as response:
+        with self._request(_path("/v1/watch", **asdict(chosen))) as response:
             yield from cast("Iterator[ChangeEvent]", self._events(response))
         raise UnreachableError(
-            f"the agent on {self._address} ended the stream",
+            f"the agent on {self.address} ended the stream",
             cure="check whether the agent is restarting, then watch again",
         )
 
@@ -316,7 +301,7 @@ class AgentClient:
                 raise self._invalid_response("no items")
             while (line := response.readline(_LINE_LIMIT).strip()) != b"]}":
                 if not line:
-                    message = f"the agent on {self._address} sent a truncated list"
+                    message = f"the agent on {self.address} sent a truncated list"
                     raise UnreachableError(
                         message, cure="check whether it is overloaded, then retry"
                     )
@@ -328,6 +313,10 @@ class AgentClient:
         if len(text) == limit:
             raise self._invalid_response("response too large")
         return self._object(text)
+
+    def _post(self, path: str, body: Json, limit: int | None = None) -> Json:
+        with self._request(path, json.dumps(body).encode()) as response:
+            return self._object(response.read(limit))
 
     def _object(self, text: bytes) -> Json:
         try:
@@ -341,7 +330,7 @@ class AgentClient:
     def _invalid_response(self, detail: str) -> UnreachableError:
         if self._cluster is not None:
             return nonsense(self._cluster, detail)
-        return _not_an_agent(self._address, detail)
+        return _not_an_agent(self.address, detail)
 
     def _events(self, response: http.client.HTTPResponse) -> Iterator[Json]:
         kind = b""
@@ -359,7 +348,7 @@ class AgentClient:
 
     @contextmanager
     def _request(self, path: str, body: bytes | None = None) -> Iterator[http.client.HTTPResponse]:
-        connection = _Connection(self._address)
+        connection = _Connection(self.address)
         try:
             connection.connect()
             connection.sock.settimeout(self._timeout)
@@ -372,25 +361,25 @@ class AgentClient:
             # Close the response too: without a Content-Length it owns the socket.
             with connection.getresponse() as response:
                 if response.status != http.HTTPStatus.OK:
-                    raise _error_from(self._address, response.status, response.read(_LINE_LIMIT))
+                    raise _error_from(self.address, response.status, response.read(_LINE_LIMIT))
                 yield response
         except PermissionError as error:
             raise RefusedError(
-                f"no permission to open {self._address}",
+                f"no permission to open {self.address}",
                 cure="run this as the user the agent runs as",
             ) from error
         except TimeoutError as error:
             raise UnreachableError(
-                f"the request to the agent on {self._address} timed out",
+                f"the request to the agent on {self.address} timed out",
                 cure="check whether the agent is hung (/healthz) or overloaded",
             ) from error
         except OSError as error:
             cure = "start it, or give its operator address with --agent or REPLICATOR_AGENT"
             raise UnreachableError(
-                f"cannot reach an agent on {self._address}: {error.strerror or error}",
-                cure=_with_context_hint(self._address, cure),
+                f"cannot reach an agent on {self.address}: {error.strerror or error}",
+                cure=_with_context_hint(self.address, cure),
             ) from error
         except http.client.HTTPException as error:
-            raise _not_an_agent(self._address, type(error).__name__) from error
+            raise _not_an_agent(self.address, type(error).__name__) from error
         finally:
             connection.close()

@@ -121,7 +121,8 @@ class Site:
         A client has ten seconds to send its request and, without ``keep_alive``, to read the
         response or the next part of a long one.
         """
-        self._address = address
+        self.address = address
+        """The listen address. After :meth:`start`, port 0 is replaced by the assigned port."""
         self._keep_alive = keep_alive
         self._log_limiter = LogRateLimiter()
         limit = self.max_connections = affordable(_MAX_CONNECTIONS, 16)
@@ -138,12 +139,6 @@ class Site:
             keepalive_timeout=_REQUEST_SECONDS,
         )
         self._socket_file: tuple[int, int] | None = None
-        self._bound: Address = address
-
-    @property
-    def address(self) -> Address:
-        """The listen address. After :meth:`start`, port 0 is replaced by the assigned port."""
-        return self._bound
 
     def progressed(self, request: web.Request) -> None:
         """Give a client that is reading a long response another ten seconds."""
@@ -159,17 +154,17 @@ class Site:
             raise
 
     async def _listen(self) -> None:
-        if isinstance(self._address, UnixAddress):
-            self._listening, self._socket_file = await _unix_socket(self._address)
+        if isinstance(self.address, UnixAddress):
+            self._listening, self._socket_file = await _unix_socket(self.address)
             self._listening.listen(_MAX_CONNECTIONS)
             self._listening.setblocking(False)  # noqa: FBT003 - positional-only
         else:
-            host, port = self._address.host, self._address.port
+            host, port = self.address.host, self.address.port
             try:
                 self._listening = await listen(host, port)
             except OSError as error:
-                raise _unusable(self._address, error) from error
-            self._bound = TcpAddress(host, int(self._listening.getsockname()[1]))
+                raise _unusable(self.address, error) from error
+            self.address = TcpAddress(host, int(self._listening.getsockname()[1]))
         self._accepting = asyncio.create_task(
             self._connections.accept(self._listening, self._serve_connection)
         )
@@ -209,10 +204,10 @@ class Site:
             self._listening.close()
         await self._runner.cleanup()
         self._connections.close()
-        if isinstance(self._address, UnixAddress):
+        if isinstance(self.address, UnixAddress):
             with contextlib.suppress(TimeoutError):  # The next start replaces a stale file.
                 async with asyncio.timeout(_GRACE_SECONDS):
-                    await asyncio.to_thread(self._remove_socket_file, self._address.path)
+                    await asyncio.to_thread(self._remove_socket_file, self.address.path)
 
     def _remove_socket_file(self, path: str) -> None:
         with contextlib.suppress(FileNotFoundError):

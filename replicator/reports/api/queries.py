@@ -92,10 +92,6 @@ class Query(NamedTuple):
     remote_allowed: bool = False
     """Whether other clusters may send this query."""
 
-    def read(self, pairs: QueryString) -> Params:
-        """Validate the parameters, raising :class:`BadRequestError` for an invalid one."""
-        return read(self.parameters, pairs)
-
 
 _MAX_NUMBER = 2**63 - 1
 
@@ -231,8 +227,33 @@ def _changes(views: AgentViews, params: Params) -> StatedChanges:
 
 def _endpoint_history(views: AgentViews, params: Params) -> EndpointHistory:
     """List the latest 500 changes to a service's endpoints, and the decisions that affect them."""
+    key = ServiceKey(params["namespace"], params["service"])
     address = str(ip_address(params["address"])) if "address" in params else None
-    return endpoint_history(views, ServiceKey(params["namespace"], params["service"]), address)
+    feed = views.feed
+    changes = list(islice(feed.newest_first(key, address), MOST_CHANGES + 1))
+    since = str(feed.since)
+    truncated = feed.truncated
+    if len(changes) > MOST_CHANGES:
+        since = changes.pop()["committed_at"]
+        truncated = True
+    changed = {_identity(change["item"]) for change in changes}
+    unchanged = [
+        item
+        for item in views.state.endpoints(Selection(key.namespace, key.name))
+        if address in {None, item["address"]} and _identity(item) not in changed
+    ]
+    clusters = {change["origin"] for change in changes} | {item["cluster"] for item in unchanged}
+    routes, verdicts = views.explanations.timelines(key)
+    return {
+        "items": changes[::-1],
+        "unchanged": unchanged[:_MOST_UNCHANGED],
+        "unchanged_total": len(unchanged),
+        "decisions": [row for row in views.operations.history() if _affects(row, key, clusters)],
+        "since": since,
+        "truncated": truncated,
+        "routes": routes,
+        "verdicts": verdicts,
+    }
 
 
 def _route_history(views: AgentViews, _: Params) -> RouteChanges:
@@ -389,7 +410,7 @@ class Queries:
     def answer(self, name: str, pairs: QueryString) -> Any:  # noqa: ANN401 - varies by query
         """Return the response to ``/v1/NAME?QUERY``, or raise :class:`ReplicatorError`."""
         query = QUERIES[name]
-        return query.ask(self._views, query.read(pairs))
+        return query.ask(self._views, read(query.parameters, pairs))
 
     def answer_remote(self, path: str) -> tuple[int, bytes]:
         """Return the HTTP status and body for another cluster's ``NAME?QUERY`` request."""
@@ -406,35 +427,6 @@ class Queries:
             return 200, encoded(document)
         except ReplicatorError as error:
             return refused(error)
-
-
-def endpoint_history(views: AgentViews, key: ServiceKey, address: str | None) -> EndpointHistory:
-    """Return what happened to a service's endpoints, or to those with one address."""
-    feed = views.feed
-    changes = list(islice(feed.newest_first(key, address), MOST_CHANGES + 1))
-    since = str(feed.since)
-    truncated = feed.truncated
-    if len(changes) > MOST_CHANGES:
-        since = changes.pop()["committed_at"]
-        truncated = True
-    changed = {_identity(change["item"]) for change in changes}
-    unchanged = [
-        item
-        for item in views.state.endpoints(Selection(key.namespace, key.name))
-        if address in {None, item["address"]} and _identity(item) not in changed
-    ]
-    clusters = {change["origin"] for change in changes} | {item["cluster"] for item in unchanged}
-    routes, verdicts = views.explanations.timelines(key)
-    return {
-        "items": changes[::-1],
-        "unchanged": unchanged[:_MOST_UNCHANGED],
-        "unchanged_total": len(unchanged),
-        "decisions": [row for row in views.operations.history() if _affects(row, key, clusters)],
-        "since": since,
-        "truncated": truncated,
-        "routes": routes,
-        "verdicts": verdicts,
-    }
 
 
 def _identity(item: EndpointItem) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from ipaddress import ip_address
 from math import inf
 from typing import Any
@@ -183,20 +184,16 @@ def _guarded(answer: Callable[[web.Request], Awaitable[object]]) -> Handler:
     return handler
 
 
-def decision_handler(views: AgentViews) -> Handler:
-    """Return the handler for ``POST /v1/decisions``."""
-
-    async def answer(request: web.Request) -> object:
-        body = await _object_of(request, None, _DECISION_CURE)
-        try:
-            decision = parse(body)
-        except InputError as error:
-            raise BadRequestError(error.message, cure=error.cure, code="bad_body") from error
-        if decision.setting == ADMITTED and request.query.get(CONFIRMED.name) != "1":
-            _check_spelling(views, decision.subject.cluster)
-        return await views.operations.decide(decision)
-
-    return _guarded(answer)
+async def _decide(views: AgentViews, request: web.Request) -> object:
+    """Handle ``POST /v1/decisions``."""
+    body = await _object_of(request, None, _DECISION_CURE)
+    try:
+        decision = parse(body)
+    except InputError as error:
+        raise BadRequestError(error.message, cure=error.cure, code="bad_body") from error
+    if decision.setting == ADMITTED and request.query.get(CONFIRMED.name) != "1":
+        _check_spelling(views, decision.subject.cluster)
+    return await views.operations.decide(decision)
 
 
 def _check_spelling(views: AgentViews, name: str) -> None:
@@ -207,36 +204,27 @@ def _check_spelling(views: AgentViews, name: str) -> None:
         raise NotFoundError(f"no cluster {name} is known", cure=cure)
 
 
-def release_handler(views: AgentViews) -> Handler:
-    """Return the handler for ``POST /v1/release``."""
-
-    async def answer(request: web.Request) -> object:
-        body = await _object_of(request, frozenset(_RELEASE_KEYS), _RELEASE_CURE)
-        try:
-            cluster, key = released(body["cluster"], body["service"])
-        except InputError as error:
-            raise BadRequestError(error.message, cure=error.cure, code="bad_body") from error
-        return {"released": views.operations.release(cluster, key)}
-
-    return _guarded(answer)
+async def _release(views: AgentViews, request: web.Request) -> object:
+    """Handle ``POST /v1/release``."""
+    body = await _object_of(request, frozenset(_RELEASE_KEYS), _RELEASE_CURE)
+    try:
+        cluster, key = released(body["cluster"], body["service"])
+    except InputError as error:
+        raise BadRequestError(error.message, cure=error.cure, code="bad_body") from error
+    return {"released": views.operations.release(cluster, key)}
 
 
-def probe_handler(views: AgentViews) -> Handler:
-    """Return the handler for ``POST /v1/probe``. Other clusters cannot send this request."""
-    limiter = ProbeLimiter()
-
-    async def answer(request: web.Request) -> object:
-        body = await _object_of(request, frozenset(ProbeRequest.__annotations__), _PROBE_CURE)
-        given = {name: value for name, value in body.items() if value is not None}
-        if not all(isinstance(value, str) for value in given.values()):
-            raise BadRequestError("a value is not a string", cure=_PROBE_CURE, code="bad_body")
-        params = QUERIES["explain"].read(given.items())
-        address = str(ip_address(params["address"])) if "address" in params else None
-        key = ServiceKey(params["namespace"], params["service"])
-        async with limiter.turn():
-            return await views.explanations.probe(key, address)
-
-    return _guarded(answer)
+async def _probe(views: AgentViews, limiter: ProbeLimiter, request: web.Request) -> object:
+    """Handle ``POST /v1/probe``. Other clusters cannot send this request."""
+    body = await _object_of(request, frozenset(ProbeRequest.__annotations__), _PROBE_CURE)
+    given = {name: value for name, value in body.items() if value is not None}
+    if not all(isinstance(value, str) for value in given.values()):
+        raise BadRequestError("a value is not a string", cure=_PROBE_CURE, code="bad_body")
+    params = read(QUERIES["explain"].parameters, given.items())
+    address = str(ip_address(params["address"])) if "address" in params else None
+    key = ServiceKey(params["namespace"], params["service"])
+    async with limiter.turn():
+        return await views.explanations.probe(key, address)
 
 
 def released(cluster: object, service: object) -> tuple[str | None, ServiceKey | None]:
@@ -292,8 +280,8 @@ class OperatorServer(Site):
             yield of_query(f"/v1/{name}", query, self._document)
             if query.remote_allowed:
                 yield of_query(f"/v1/at/{{{AT.name}}}/{name}", query, self._forward)
-        decide = decision_handler(self._views)
-        release = release_handler(self._views)
+        decide = _guarded(partial(_decide, self._views))
+        release = _guarded(partial(_release, self._views))
         summary = "Stream committed endpoint changes as server-sent events."
         follow = Operation("/v1/watch", self._watch, summary, ChangeEvent, SELECTION)
         yield replace(follow, media="text/event-stream", headers=(PLACE,))
@@ -304,7 +292,7 @@ class OperatorServer(Site):
         summary = "Apply deferred withdrawals."
         yield Operation("/v1/release", release, summary, Released, body=ReleaseOrder)
         summary = "Connect once to up to 16 imported endpoints of a service in each remote cluster."
-        probe = probe_handler(self._views)
+        probe = _guarded(partial(_probe, self._views, ProbeLimiter()))
         yield Operation("/v1/probe", probe, summary, ProbeReport, body=ProbeRequest)
         yield Operation("/v1/causes", self._causes, str(causes.__doc__), Causes)
         yield Operation("/openapi.json", self._openapi, "Get the OpenAPI document.", Json)

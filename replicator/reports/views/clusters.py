@@ -6,10 +6,9 @@ Every response is a new object, so callers may keep it.
 from collections.abc import Callable, Collection, Iterable, Iterator
 from enum import StrEnum
 from functools import partial
-from itertools import chain
 from operator import itemgetter
 
-from clusters.model import Endpoint, ServiceKey
+from clusters.model import ServiceKey
 from clusters.runtime.defects import CURE
 from crdt import Head, Origin, OriginSet, Stamp
 from crdt.entries import REMOVE
@@ -64,9 +63,6 @@ def state_of(age: float | None, *, direct: bool, stale_after: float) -> Freshnes
 def milliseconds(nanoseconds: int) -> float:
     """Convert nanoseconds to milliseconds, rounded to three decimals."""
     return round(nanoseconds * _MS, 3)
-
-
-type _Row = tuple[Endpoint, Stamp]
 
 
 class ClusterViews(View):
@@ -190,9 +186,17 @@ class ClusterViews(View):
         return page
 
     def endpoints(self, chosen: Selection) -> Iterator[EndpointItem]:
-        """Yield the selected visible endpoints."""
-        for key, by_cluster in self._visible(chosen):
-            yield from _sorted_items(key, chain.from_iterable(by_cluster.values()))
+        """Yield the selected visible endpoints, reading each service's when it is reached."""
+        origins = [origin for origin in self._origins() if chosen.cluster in {None, origin.origin}]
+        for key in _selected(
+            chosen, lambda: {service for origin in origins for service in origin.index.services()}
+        ):
+            items = [
+                item_of(key, endpoint, Stamp(at, origin.origin)) | {"cluster": origin.origin}
+                for origin in origins
+                for at, endpoint in origin.index.visible(key)
+            ]
+            yield from sorted(items, key=_ITEM_ORDER)
 
     def routed(self, chosen: Selection) -> Iterator[EndpointItem]:
         """Like :meth:`endpoints`, with routed conditions.
@@ -242,22 +246,6 @@ class ClusterViews(View):
             item = item_of(route.key, endpoint, Stamp(stamps.get(endpoint.identity, 0), cluster))
             yield item | {"cluster": cluster, "priority": priority, "default_port": default_port}
 
-    def _visible(self, chosen: Selection) -> Iterator[tuple[ServiceKey, dict[Origin, list[_Row]]]]:
-        """Yield the selected services in order, reading each one's endpoints lazily."""
-        origins = [origin for origin in self._origins() if chosen.cluster in {None, origin.origin}]
-        for key in _selected(
-            chosen, lambda: {service for origin in origins for service in origin.index.services()}
-        ):
-            visible_by_origin = {origin.origin: origin.index.visible(key) for origin in origins}
-            yield (
-                key,
-                {
-                    origin: [(endpoint, Stamp(at, origin)) for at, endpoint in rows]
-                    for origin, rows in visible_by_origin.items()
-                    if rows
-                },
-            )
-
     def changes(self, cluster: str, after: int) -> StatedChanges:
         """Return a cluster's locally committed changes after timestamp ``after``."""
         origin = self.own if cluster == self.own.origin else self.remotes.get(cluster)
@@ -302,12 +290,6 @@ def _selected(chosen: Selection, services: Callable[[], Iterable[ServiceKey]]) -
         for key in services()
         if chosen.namespace in {None, key.namespace} and chosen.service in {None, key.name}
     )
-
-
-def _sorted_items(key: ServiceKey, rows: Iterable[_Row]) -> list[EndpointItem]:
-    """Return a service's endpoint items, sorted by address and tag."""
-    items = [item_of(key, endpoint, stamp) | {"cluster": stamp.cluster} for endpoint, stamp in rows]
-    return sorted(items, key=_ITEM_ORDER)
 
 
 def _removals_known_after(elements: OriginSet) -> int:

@@ -120,6 +120,20 @@ def _drained(traffic: Traffic, what: WhatIf) -> Traffic:
     return traffic._replace(drained=True, last=what.last, evacuated=what.scenario == EVACUATE)
 
 
+def _immovable(key: ServiceKey, output: str, cluster: str, ready: int, cause: str) -> ImpactRow:
+    return {
+        "namespace": key.namespace,
+        "service": key.name,
+        "output": output,
+        "effect": Effect.IMMOVABLE.value,
+        "before": [cluster],
+        "after": [cluster],
+        "ready": ready,
+        "min_ready": 1,
+        "cause": cause,
+    }
+
+
 def _advise_switchover(row: ImpactRow, inputs: Inputs, cluster: str) -> None:
     is_writer = inputs.writer is not None and inputs.writer.cluster == cluster
     if is_writer and row["effect"] in {Effect.LOST, Effect.STRANDED}:
@@ -176,19 +190,8 @@ class DrainViews:
         if rows is not None:
             return rows
         output = next(iter(self.imports.router.summaries.get(key, ())), Output.GLOBAL)
-        return [
-            {
-                "namespace": key.namespace,
-                "service": key.name,
-                "output": output.value,
-                "effect": Effect.IMMOVABLE.value,
-                "before": [what.cluster],
-                "after": [what.cluster],
-                "ready": 0,
-                "min_ready": 1,
-                "cause": "an internal error prevents a prediction; see `replicator doctor`",
-            }
-        ]
+        cause = "an internal error prevents a prediction; see `replicator doctor`"
+        return [_immovable(key, output.value, what.cluster, 0, cause)]
 
     def _rows(self, what: WhatIf, key: ServiceKey, doubts: _ProbeDoubts) -> Iterator[ImpactRow]:
         imports = self.imports
@@ -226,17 +229,8 @@ class DrainViews:
         if part is None or part.endpoints.ready or not part.published.ready:
             return
         if obstacle(self.imports, view, Output.GLOBAL, view.cluster) is None:
-            yield {
-                "namespace": view.key.namespace,
-                "service": view.key.name,
-                "output": LOAD_BALANCER,
-                "effect": Effect.IMMOVABLE.value,
-                "before": [view.cluster],
-                "after": [view.cluster],
-                "ready": ready_pods(part.published),
-                "min_ready": 1,
-                "cause": LOAD_BALANCER_CAUSE,
-            }
+            ready = ready_pods(part.published)
+            yield _immovable(view.key, LOAD_BALANCER, view.cluster, ready, LOAD_BALANCER_CAUSE)
 
     def _health_rows(self, what: WhatIf, key: ServiceKey) -> Iterator[ImpactRow]:
         """Predict where the clients go that follow this cluster's health Service."""

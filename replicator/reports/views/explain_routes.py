@@ -20,7 +20,6 @@ from replicator.failover.routing.model import (
     ClusterRoute,
     Inputs,
     Output,
-    Reachability,
     Reason,
     Route,
     State,
@@ -281,14 +280,11 @@ class ServiceRoutes:
         message += self._proxy_clause(output, name, part)
         if part.members:
             message += self._members(name, part)
-        path: Reachability | None = None
-        if name != self.view.cluster:
-            path = self._report.path(name).state
         return {
             "cluster": name,
             "state": part.state.value,
             "reason": part.reason.value,
-            "path": None if path is None else path.value,
+            "path": None if name == self.view.cluster else self._report.path(name).state.value,
             "endpoints": len(part.published),
             "ready": part.published.ready,
             "in_use": _in_use(self._inputs[output], part),

@@ -115,7 +115,7 @@ class RoutingReport:
         """Return the ``routing`` part of the status document."""
         served = list(self._served())
         groups = self._groups(served)
-        counts = _count(groups)
+        counts = Counter({kind: len(keys) for kind, keys in _by_outcome(groups).items()})
         abnormal = [group for group in groups if group.summary.outcome is not RouteOutcome.NORMAL]
         shown = abnormal[:MAX_GROUPS]
         rest = abnormal[MAX_GROUPS:]
@@ -629,10 +629,6 @@ def _by_outcome(groups: list[_Group]) -> dict[tuple[RouteOutcome, bool], set[Ser
         services.setdefault(kind, set()).update(group.keys - seen)
         seen |= group.keys
     return services
-
-
-def _count(groups: list[_Group]) -> Counter[tuple[RouteOutcome, bool]]:
-    return Counter({kind: len(keys) for kind, keys in _by_outcome(groups).items()})
 
 
 def _sample(keys: Collection[ServiceKey]) -> ServiceSample:
