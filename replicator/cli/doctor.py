@@ -25,7 +25,7 @@ from replicator.cli.console.policy_check import (
 )
 from replicator.reports.api.views import Selection
 from replicator.reports.diagnosis.codes import Trait
-from replicator.reports.diagnosis.coverage import Coverage, coverage_of
+from replicator.reports.diagnosis.coverage import coverage_of
 from replicator.reports.diagnosis.entries import Entry, entries_of
 from replicator.reports.diagnosis.finding import INCOMPLETE
 from replicator.reports.diagnosis.findings import Finding, exit_status
@@ -50,12 +50,6 @@ if TYPE_CHECKING:
 
 _MAX_BESIDE_FAULTS = 3
 """The number of warnings and notices that are shown while there is a fault."""
-
-
-def _diagnose_all(agent: str) -> tuple[Reports, Coverage]:
-    """Diagnose every cluster."""
-    statuses = query_all(agent, lambda client: diagnosis_of(client.status()))
-    return cross_checked(statuses), coverage_of(statuses)
 
 
 def _rows(findings: Mapping[Finding, list[str]]) -> list[DoctorItem]:
@@ -181,7 +175,8 @@ def doctor(ctx: click.Context, agent: str, output: Format) -> None:
     context = ctx.meta.get("kube_context")
     namespace = ctx.meta.get("kube_namespace")
     with explaining_crashes(context, namespace) if namespace else nullcontext():
-        statuses, coverage = _diagnose_all(agent)
+        answers = query_all(agent, lambda client: diagnosis_of(client.status()))
+    statuses = cross_checked(answers)
     findings = examine(statuses)
     policies = _check_policies(ctx, agent, statuses)
     local = list(statuses)[:1]
@@ -198,7 +193,7 @@ def doctor(ctx: click.Context, agent: str, output: Format) -> None:
             "causes": [asdict(entry) for entry in entries],
             "items": _rows(findings),
             "notices": _rows(notices),
-            **coverage,
+            **coverage_of(statuses),
             **policies_json(policies),
         }
         show_document(document, output)

@@ -24,8 +24,6 @@ _PATIENCE_SECONDS = 2.0
 
 def complete_cause(agent: str, document: ExplainResult) -> None:
     """Add what the other clusters' agents know about the service's opt-ins to an explanation."""
-    if document["unexplained"]:
-        return
     silences = _silences(agent)
     heard = [cluster for cluster, seconds in silences.items() if seconds <= LATE_SECONDS]
     answers = _explanations(agent, document, heard)

@@ -40,7 +40,7 @@ from replicator.cli.history_routes import (
     route_rows,
     routing_event,
 )
-from replicator.errors import InputError, NotFoundError, RefusedError, ReplicatorError
+from replicator.errors import InputError, ReplicatorError
 from replicator.formats import Json
 from replicator.gossip.origins.decisions import EVACUATE, ORDERS_PER_MILLISECOND
 from replicator.reports.api.client import AgentClient
@@ -226,9 +226,7 @@ def _show_all(agent: str, at: str | None, since_ns: int, output: Format, *, line
     asked = next(iter(answers), "")
     records: dict[str, RouteRecord] = {}
     for cluster, answer in answers.items():
-        if isinstance(answer, NotFoundError | RefusedError | InputError):
-            show_note(f"{cluster} is too old to list route changes; name a service to see its own")
-        elif not isinstance(answer, ReplicatorError):
+        if not isinstance(answer, ReplicatorError):
             records[cluster] = answer
         elif cluster == asked:
             raise answer
@@ -316,7 +314,4 @@ def history(  # noqa: PLR0913 - the options of a command
         else:
             _show_subject(client, subject, since_ns, output, line=line)
 
-    if watch:
-        repeat(refresh, interval, count)
-    else:
-        refresh()
+    repeat(refresh, interval, count, watch=watch)

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache
+from itertools import islice
 from typing import TYPE_CHECKING
 
 import click
@@ -45,10 +46,6 @@ if TYPE_CHECKING:
 _SIGNS = {"add": "+", "remove": "-"}
 
 
-def _unchanged(rows: Sequence[c.Row]) -> Sequence[c.Row]:
-    return rows
-
-
 def _service_notes(client: AgentClient, items: Sequence[c.Row]) -> list[str]:
     listed = {(offer["cluster"], service_name(row)) for row in items for offer in row["clusters"]}
     return listing_notes(client, Selection(), listed)
@@ -57,8 +54,8 @@ def _service_notes(client: AgentClient, items: Sequence[c.Row]) -> list[str]:
 def _list_command(
     name: str,
     columns: Sequence[c.Column],
-    rows_of: Callable[[Sequence[c.Row]], Sequence[c.Row]],
     summary: str,
+    rows_of: Callable[[Sequence[c.Row]], Sequence[c.Row]] = list,
 ) -> click.Command:
     @click.command(name, help=summary)
     @agent_option
@@ -94,10 +91,7 @@ def _list_command(
             for note in notes:
                 show_note(note)
 
-        if watch:
-            repeat(refresh, interval, count)
-        else:
-            refresh()
+        repeat(refresh, interval, count, watch=watch)
 
     return command
 
@@ -124,17 +118,13 @@ def follow(client: AgentClient, chosen: Selection, output: Format, count: int | 
     """Print changes as they arrive, up to ``count``. Raises like :meth:`AgentClient.watch`."""
     for note in unknown_names(client, chosen) + silent_clusters(client, chosen.cluster):
         show_note(note)
-    shown = 0
     changes = client.watch(chosen)
     try:
-        for change in changes:
+        for change in islice(changes, count):
             if output in PEOPLE:
                 say_wrapped(change_line(change, wide=output is Format.WIDE))
             else:
                 show_document(change, output, line=True)
-            shown += 1
-            if shown == count:
-                return
     except LaggedError as error:
         raise CheckFailedError(error.message, cure=error.cure, code=error.code) from error
     finally:
@@ -225,18 +215,14 @@ def watch(
 peers = _list_command(
     "peers",
     c.PEERS,
-    _unchanged,
     "List peers with their connection state, latency, digest and last error.",
 )
-clusters = _list_command(
-    "clusters", c.CLUSTERS, _unchanged, "List clusters and when each was last seen."
-)
+clusters = _list_command("clusters", c.CLUSTERS, "List clusters and when each was last seen.")
 services = _list_command(
-    "services", c.SERVICES, c.service_rows, "List services and the clusters that export them."
+    "services", c.SERVICES, "List services and the clusters that export them.", c.service_rows
 )
 shadow = _list_command(
     "shadow",
     c.SHADOW,
-    _unchanged,
     "Compare shadow-mode output with the existing EndpointSlices (target.mode: shadow).",
 )

@@ -12,7 +12,6 @@ from replicator.gossip.transport.certificate_authority import (
     AUTHORITY_DAYS,
     CLUSTER_DAYS,
     OPERATOR_DAYS,
-    Issued,
     create_ca,
     issue,
     issue_operator,
@@ -91,7 +90,6 @@ def issue_pair(
     """
     now = datetime.now(UTC)
     issuer = load_authority(authority, now, clusterset)
-    issued: Issued
     if cluster is not None and host and operator is None:
         issued = issue(issuer, cluster, host, now, days or CLUSTER_DAYS)
         save_pair(issued, issuer, folder)

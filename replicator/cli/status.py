@@ -232,9 +232,6 @@ def status(
             for finding in findings:
                 say(f"FINDING  {finding.message}")
 
-    if watch:
-        repeat(poll, interval, count)
-    else:
-        poll()
+    repeat(poll, interval, count, watch=watch)
     if findings:
         raise click.exceptions.Exit(exit_status(findings))

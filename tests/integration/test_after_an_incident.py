@@ -7,13 +7,11 @@ from collections import defaultdict
 from datetime import datetime
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import patch
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
-from replicator.reports.api.queries import QUERIES
 from replicator.reports.views import past_routes, service_states
 from replicator.units import moment
 from testbed.virtual.api_server_harness import ApiServerHarness
@@ -225,17 +223,6 @@ async def test_the_runbooks_filter_prints_the_changes_of_a_log_with_other_lines(
         ["shop/cart", "normal"],
     ]
     assert rows[0][4] == "New connections go to mesa because fjord has no ready endpoints."
-
-
-@in_virtual_time
-async def test_history_lists_the_decisions_of_a_peer_that_lists_no_routes(tmp_path, capsys):
-    async with ApiServerHarness(tmp_path, ("fjord", "mesa"), capsys) as agents:
-        await start_services(agents, "cart")
-        await agents.decide("fjord", "weight", "mesa", 50)
-        with patch.dict(QUERIES):  # This also restores the order, which the manual follows.
-            del QUERIES["past-routes"]
-            text = await history(agents, "--at", "mesa")
-    assert ("kim weight mesa" in text, "too old to list route changes" in text) == (True, True)
 
 
 @in_virtual_time

@@ -75,7 +75,8 @@ def kubectl(context: str | None, *arguments: str, given: str | None = None) -> s
                 check=False,
             )
     except OSError as error:
-        raise _without_kubectl() from error
+        cure = "install it, or reach an agent with --agent"
+        raise InputError("kubectl cannot be run", cure=cure) from error
     if done.returncode:
         message = f"kubectl {arguments[0]} failed: {errors.last_line()}"
         raise UnreachableError(message, cure=_CHECK_CONTEXTS, code="kubectl")
@@ -129,10 +130,6 @@ def kubectl_command(context: str | None, arguments: Sequence[str]) -> list[str]:
     """Return the command line that runs kubectl without the defaults of the user's kuberc."""
     where = [] if context is None else ["--context", context]
     return ["kubectl", *where, *arguments, *kuberc_options()]
-
-
-def _without_kubectl() -> InputError:
-    return InputError("kubectl cannot be run", cure="install it, or reach an agent with --agent")
 
 
 def forward(context: str | None, namespace: str) -> str:

@@ -14,7 +14,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
 from enum import StrEnum
-from itertools import chain, islice
+from itertools import batched, chain
 from pathlib import Path
 from typing import Any, BinaryIO, TextIO
 
@@ -79,12 +79,6 @@ def emit(document: Any, form: str = "json") -> None:  # noqa: ANN401  Any JSON v
         sys.stdout.writelines(chain(json_parts(document), "\n"))
     else:
         sys.stdout.write(render(document, form))
-    sys.stdout.flush()
-
-
-def emit_line(document: Any) -> None:  # noqa: ANN401  Any JSON value.
-    """Print a document as one line of JSON and flush it, for streaming output."""
-    sys.stdout.write(render(document, "json", line=True))
     sys.stdout.flush()
 
 
@@ -235,18 +229,18 @@ def selection(service: str | None, cluster: str | None, namespace: str | None = 
     return Selection(namespace, name, cluster)
 
 
-def repeat(refresh: Callable[[], None], interval: float, count: int | None) -> None:
-    """Call ``refresh`` every ``interval`` seconds, ``count`` times or indefinitely.
+def repeat(refresh: Callable[[], None], interval: float, count: int | None, *, watch: bool) -> None:
+    """Call ``refresh`` once, or with ``watch`` every ``interval`` seconds, up to ``count`` times.
 
-    On a terminal, the screen is cleared before each call.
+    A watch on a terminal clears the screen before each call.
     """
     done = 0
     while True:
-        if sys.stdout.isatty():
+        if watch and sys.stdout.isatty():
             click.echo(_CLEAR, nl=False)
         refresh()
         done += 1
-        if count is not None and done >= count:
+        if not watch or done == count:
             return
         time.sleep(interval)
 
@@ -272,12 +266,10 @@ def show_rows(columns: Sequence[Column], rows: Sequence[Row], form: Format) -> N
 
 def show_long(columns: Sequence[Column], rows: Iterable[Row], form: Format) -> None:
     """Stream rows as a series of tables, to bound memory use."""
-    left = iter(rows)
-    part = list(islice(left, _ROWS_PER_TABLE))
-    while True:
+    parts = batched(rows, _ROWS_PER_TABLE, strict=False)
+    show_rows(columns, next(parts, ()), form)  # An empty list still gets its titles.
+    for part in parts:
         show_rows(columns, part, form)
-        if not (part := list(islice(left, _ROWS_PER_TABLE))):
-            return
 
 
 def show_items(items: Iterable[Any], form: Format, notes: Callable[[], list[str]] = list) -> None:
@@ -300,11 +292,10 @@ def show_document(document: Any, form: Format | DocumentFormat, *, line: bool = 
     """Print a document. With ``line``, print it as part of a JSON Lines or YAML stream."""
     if not line:
         emit(document, form.value)
-    elif form is Format.YAML:
-        sys.stdout.write("---\n" + render(document, "yaml"))
-        sys.stdout.flush()
-    else:
-        emit_line(document)
+        return
+    separator = "---\n" if form is Format.YAML else ""
+    sys.stdout.write(separator + render(document, form.value, line=True))
+    sys.stdout.flush()
 
 
 def show_note(text: str) -> None:

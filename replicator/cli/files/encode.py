@@ -135,10 +135,17 @@ class Encoder:
         self._next += 1
         return stamp
 
-    @property
-    def stamp(self) -> str:
-        """The stamp of the whole state, which orders even an empty one among other files."""
-        return str(Stamp(max(self._first, self._next - 1), self.cluster))
+    def document(self) -> Json:
+        """Return the output document.
+
+        Its ``stamp`` is that of the whole state, which orders even an empty one among other files.
+        """
+        return {
+            "cluster": self.cluster,
+            "stamp": str(Stamp(max(self._first, self._next - 1), self.cluster)),
+            "items": self.items(),
+            "skipped": self.skipped(),
+        }
 
     def services(self) -> frozenset[ServiceKey]:
         return self._catalog.services()
@@ -204,12 +211,7 @@ def encode_objects(encoder: Encoder, objects: Iterable[Located]) -> Json:
             message = f"{item.place}: {error.message}"
             raise InputError(message, cure=error.cure) from error
     encoder.settle(encoder.services())
-    return {
-        "cluster": encoder.cluster,
-        "stamp": encoder.stamp,
-        "items": encoder.items(),
-        "skipped": encoder.skipped(),
-    }
+    return encoder.document()
 
 
 class StreamEncoder:
@@ -245,13 +247,9 @@ class StreamEncoder:
 
     def document(self) -> Json:
         """Return the output document for the events applied so far."""
-        return {
-            "cluster": self._encoder.cluster,
-            "stamp": self._encoder.stamp,
-            "items": self._encoder.items(),
-            "skipped": [*self._encoder.skipped(), *self._skipped],
-            "changes": self._changes,
-        }
+        document = self._encoder.document()
+        document["skipped"] += self._skipped
+        return document | {"changes": self._changes}
 
     def _skip(self, reason: str, name: str) -> None:
         self._skipped.append({"reason": reason, "object": name, "line": self._line})
@@ -287,8 +285,7 @@ class StreamEncoder:
 
 
 def _not_an_event(place: str, what: str) -> InputError:
-    message = f"{place}: {what}"
-    return InputError(message, cure=_STREAM_CURE)
+    return InputError(f"{place}: {what}", cure=_STREAM_CURE)
 
 
 def _status_reason(status: ApiStatus) -> str:

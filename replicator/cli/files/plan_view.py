@@ -85,33 +85,27 @@ class FileView(RemoteView):
         self, inputs: PlanInput, assumed: Mapping[ServiceKey, ExportedService]
     ) -> dict[str, dict[bytes, bytes]]:
         """Encode the input by cluster. The newest stamp wins, then the greatest value."""
-        invalid = {stated.key for stated in inputs.items} | {
-            stated.key for stated in inputs.exports
-        }
-        invalid = {key for key in invalid if not can_exist(key)}
+        keys = {item.key for item in inputs.items} | {stated.key for stated in inputs.exports}
+        invalid = {key for key in keys if not can_exist(key)}
         self.warnings += (f"{key}: not written: bad_service_name" for key in sorted(invalid))
+        items = [item for item in inputs.items if item.key not in invalid]
+        exports = [stated for stated in inputs.exports if stated.key not in invalid]
         rows: list[tuple[int, bytes, bytes, str]] = []
         # A cluster without an export in the input is assumed to export like the others.
-        alike = {
-            stated.key: ExportedService(None, stated.export.properties) for stated in inputs.exports
-        }
+        alike = {stated.key: ExportedService(None, stated.export.properties) for stated in exports}
         assumed = {**alike, **assumed}
         try:
-            for item in (candidate for candidate in inputs.items if candidate.key not in invalid):
+            for item in items:
                 name = item.stamp.cluster
                 element = endpoint_element(name, item.key, item.endpoint)
                 rows.append((item.stamp.nanotime, element, endpoint_value(item.endpoint), name))
-            for name, key in {(item.stamp.cluster, item.key) for item in inputs.items}:
-                if key not in invalid:
-                    export = assumed.get(key, ExportedService())
-                    rows.append((-1, *export_entry(name, key, export), name))
-            for stated in (
-                candidate for candidate in inputs.exports if candidate.key not in invalid
-            ):
+            for name, key in {(item.stamp.cluster, item.key) for item in items}:
+                export = assumed.get(key, ExportedService())
+                rows.append((-1, *export_entry(name, key, export), name))
+            for stated in exports:
                 name = stated.stamp.cluster
-                rows.append(
-                    (stated.stamp.nanotime, *export_entry(name, stated.key, stated.export), name)
-                )
+                element, value = export_entry(name, stated.key, stated.export)
+                rows.append((stated.stamp.nanotime, element, value, name))
         except (CrdtError, TypeError, ValueError, OverflowError) as error:
             message = f"the input has a value that no agent could publish: {error}"
             raise InputError(

@@ -7,9 +7,8 @@ every origin in it signed exactly this state.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any
 
 from clusters.runtime.problem import Problem
 from crdt import Entry, Head, OriginSet
@@ -33,7 +32,6 @@ from replicator.formats.snapshot import (
 )
 from replicator.gossip.origins.decisions import decision_of
 from replicator.gossip.origins.schema import check_entry
-from replicator.gossip.protocol.messages import Record
 from replicator.gossip.protocol.signatures import Verifier
 from replicator.units import plural
 
@@ -138,14 +136,6 @@ def _rebuilt(head: Head, claim: _Claim) -> tuple[OriginSet | None, list[Problem]
     return rebuilt, problems
 
 
-def _signature(head: Head, record: Record, verifier: Verifier) -> tuple[str, list[Problem]]:
-    try:
-        verifier.verify(head, record)
-    except ProtocolError as error:
-        return "bad", [Problem(error.code, error.message)]
-    return "trusted", []
-
-
 def _head_problems(stated: StatedOrigin, head: Head) -> list[Problem]:
     if stated.cluster != head.origin:
         message = f"the head belongs to {head.origin}"
@@ -166,20 +156,16 @@ def _verdict(
         problems.append(Problem("bad_head", f"head or record cannot be read: {error}"))
         return Verdict(stated.cluster, entries, "unread", tuple(problems)), None
     problems.extend(_head_problems(stated, head))
-    signature, wrong = _signature(head, record, verifier)
-    problems.extend(wrong)
+    signature = "trusted"
+    try:
+        verifier.verify(head, record)
+    except ProtocolError as error:
+        signature = "bad"
+        problems.append(Problem(error.code, error.message))
     rebuilt, wrong = _rebuilt(head, claim)
     problems.extend(wrong)
     shown = rebuilt if claim.valid and head.origin == stated.cluster else None
     return Verdict(stated.cluster, entries, signature, tuple(problems)), shown
-
-
-def _items_problem(snapshot: Snapshot, items: Sequence[Mapping[str, Any]]) -> Problem | None:
-    if same_items(items, snapshot.items):
-        return None
-    stated = len(snapshot.items)
-    message = f"items ({stated}) do not match the visible entries ({len(items)})"
-    return Problem("readable_differs", message)
 
 
 def _without_head(cluster: str, claim: _Claim) -> Verdict:
@@ -214,8 +200,10 @@ def verify(snapshot: Snapshot, verifier: Verifier) -> list[Verdict]:
         complete = complete and elements is not None
         items.extend(visible_items(stated.cluster, elements) if elements is not None else [])
     verdicts.extend(_without_head(cluster, claim) for cluster, claim in sorted(claims.items()))
-    wrong = _items_problem(snapshot, items) if complete else None
-    problems = [] if wrong is None else [wrong]
+    problems: list[Problem] = []
+    if complete and not same_items(items, snapshot.items):
+        message = f"items ({len(snapshot.items)}) do not match the visible entries ({len(items)})"
+        problems.append(Problem("readable_differs", message))
     problems += _missing_origin(snapshot, {verdict.cluster for verdict in verdicts})
     problems += _kept_decision_problems(snapshot, verifier)
     if problems:

@@ -11,7 +11,16 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from replicator.cli.console.output import emit, emit_line, escape, render, say, table, warn
+from replicator.cli.console.output import (
+    Format,
+    emit,
+    escape,
+    render,
+    say,
+    show_document,
+    table,
+    warn,
+)
 
 Capture = pytest.CaptureFixture[str]
 JSON = st.recursive(
@@ -104,7 +113,7 @@ def test_unknown_output_format_is_rejected() -> None:
 def test_output_goes_to_stdout_and_warnings_to_stderr(capsys: Capture) -> None:
     emit({"items": []})
     emit({"items": []}, "yaml")
-    emit_line({"a": 1})
+    show_document({"a": 1}, Format.JSON, line=True)
     say("told\x1b")
     warn("warned\n")
     out, err = capsys.readouterr()
