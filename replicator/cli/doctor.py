@@ -193,7 +193,7 @@ def doctor(ctx: click.Context, agent: str, output: Format) -> None:
             "causes": [asdict(entry) for entry in entries],
             "items": _rows(findings),
             "notices": _rows(notices),
-            **coverage_of(statuses),
+            **coverage_of(answers),
             **policies_json(policies),
         }
         show_document(document, output)

@@ -13,6 +13,7 @@ from replicator.cli.console import tables as c
 from replicator.cli.console.caveats import silent_clusters
 from replicator.cli.console.garbage import collection_paused
 from replicator.cli.console.options import (
+    PATH_TEXT,
     agent_option,
     files_argument,
     format_option,
@@ -45,7 +46,7 @@ from replicator.gossip.protocol.signatures import TrustStore
 from replicator.gossip.transport.pem import parse_certificates
 from replicator.units import plural
 
-file_argument = click.argument("file", help="A snapshot; - is stdin.")
+file_argument = click.argument("file", type=PATH_TEXT, help="A snapshot; - is stdin.")
 document_option = output_option(DocumentFormat.JSON)
 
 _ORIGINS = (
@@ -88,7 +89,12 @@ def _write(text: str, name: str) -> None:
 @click.command()
 @agent_option
 @click.option(
-    "--file", "-f", default=STDIN, metavar="FILE", help="File to create or replace; - is stdout."
+    "--file",
+    "-f",
+    type=PATH_TEXT,
+    default=STDIN,
+    metavar="FILE",
+    help="File to create or replace; - is stdout.",
 )
 @document_option
 @collection_paused()
@@ -191,7 +197,11 @@ def _show_verdicts(verdicts: list[Verdict], output: Format) -> None:
 @click.command()
 @file_argument
 @click.option(
-    "--trust-bundle", required=True, metavar="FILE", help="PEM bundle of trusted CAs (ca.crt)."
+    "--trust-bundle",
+    type=PATH_TEXT,
+    required=True,
+    metavar="FILE",
+    help="PEM bundle of trusted CAs (ca.crt).",
 )
 @format_option
 @collection_paused()

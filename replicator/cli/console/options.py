@@ -15,6 +15,8 @@ from replicator.errors import ReplicatorError
 from replicator.reports.api.client import AgentClient
 
 PATH = click.Path(path_type=Path)
+PATH_TEXT = click.Path(readable=False)
+"""Completed as a path, but left as text that the command checks, because it may be ``-``."""
 _DEFAULT_INTERVAL = 2.0
 
 
@@ -62,7 +64,9 @@ def output_option[F: Callable[..., object]](default: StrEnum) -> Callable[[F], F
 def files_argument[F: Callable[..., object]](contents: str) -> Callable[[F], F]:
     """Return the argument ``FILE...``, for files that have these ``contents``."""
     text = f"{contents}; - is stdin."
-    return click.argument("files", nargs=-1, required=True, metavar="FILE...", help=text)
+    return click.argument(
+        "files", type=PATH_TEXT, nargs=-1, required=True, metavar="FILE...", help=text
+    )
 
 
 agent_option = click.option(

@@ -36,6 +36,25 @@ def test_shell_completion_offers_no_cluster_without_an_agent(tmp_path: Path) -> 
     assert completed("bash", "replicator drain fj", f"unix:{tmp_path}/none").strip() == ""
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "words",
+    [
+        "plan",
+        "plan --existing",
+        "plan --config",
+        "diff first",
+        "drain west --operator",
+        "snapshot export -f",
+        "snapshot show",
+        "snapshot verify --trust-bundle",
+        "chaos",
+    ],
+)
+def test_shell_completion_offers_files_for_every_path(words: str) -> None:
+    assert completed("bash", f"replicator {words} me", "").strip() == "file,me"
+
+
 def completed(shell: str, typed: str, agent: str) -> str:
     """Return the completions for a partial command line."""
     asked = {
