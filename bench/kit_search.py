@@ -11,7 +11,7 @@ from hypothesis import seed as seeded
 from hypothesis.stateful import run_state_machine_as_test
 
 from crdt.testing import Budget, Crdt, LawBroken, convergence_machine
-from crdt.testing.check import first_breach
+from testbed.specimens.first_breach import first_breach
 
 Make = Callable[..., Crdt[Any] | AbstractContextManager[Crdt[Any]]]
 

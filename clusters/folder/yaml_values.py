@@ -50,7 +50,8 @@ _Loader.add_implicit_resolver(
 )
 
 
-def _error_at(event: Any, problem: str) -> yaml.MarkedYAMLError:  # noqa: ANN401 - any event
+def error_at(event: Any, problem: str) -> yaml.MarkedYAMLError:  # noqa: ANN401 - any event or node
+    """Return an error at the start of an event or node."""
     return yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
 
 
@@ -89,11 +90,11 @@ class YamlReader:
 
     def _aliased(self, event: yaml.AliasEvent) -> object:
         if event.anchor not in self._anchors:
-            raise _error_at(event, "found undefined alias")
+            raise error_at(event, "found undefined alias")
         value, count = self._anchors[event.anchor]
         self._count += count
         if self._count > len(self._text):
-            raise _error_at(event, "aliases expand to more values than the file has characters")
+            raise error_at(event, "aliases expand to more values than the file has characters")
         return value
 
     def _content(self, event: Any, depth: int) -> object:  # noqa: ANN401 - any event
@@ -102,9 +103,9 @@ class YamlReader:
             self._count += len(event.value) // _CHARACTERS_PER_VALUE
             return self._scalar(event)
         if event.tag not in _COLLECTION_TAGS:
-            raise _error_at(event, f"the tag {event.tag} is not supported")
+            raise error_at(event, f"the tag {event.tag} is not supported")
         if depth == _MAX_DEPTH:
-            raise _error_at(event, f"nested more than {_MAX_DEPTH} levels deep")
+            raise error_at(event, f"nested more than {_MAX_DEPTH} levels deep")
         if type(event) is yaml.MappingStartEvent:
             return self._mapping(depth + 1)
         items = []
@@ -132,11 +133,11 @@ class YamlReader:
             if key == "<<" and not getattr(event, "style", None):
                 sources = value if isinstance(value, list) else [value]
                 if not all(isinstance(source, dict) for source in sources):
-                    raise _error_at(event, "<< requires a mapping")
+                    raise error_at(event, "<< requires a mapping")
                 merged += sources
                 continue
             if isinstance(key, dict | list):
-                raise _error_at(event, "a key must not be a list or a mapping")
+                raise error_at(event, "a key must not be a list or a mapping")
             name = sys.intern(str(key))  # All objects of a List then share their keys.
             if name in names:
                 problem = f"key {name[:80]!a} appears twice in one object"

@@ -28,7 +28,7 @@ from clusters.kubernetes.list_steps import Listing, ListPage, OpenWatch, Relist,
 from clusters.kubernetes.list_watch import ListWatch
 from clusters.kubernetes.objects import Resource, WatchSettings
 from clusters.kubernetes.watch_decoder import ObjectEvent, WatchDecoder, WatchEvent
-from clusters.runtime.clock import Clock, Deadline
+from clusters.runtime.clock import Clock, Deadline, wait_at_most
 from clusters.runtime.counters import Count, Series
 
 _CUSTOM_TURN_SECONDS = 1.0
@@ -106,11 +106,7 @@ class Reflector:
 
     async def _wait(self, until: float) -> None:
         self._woken.clear()
-        timer = self._clock.call_later(until - self._now, self._woken.set)
-        try:
-            await self._woken.wait()
-        finally:
-            timer.cancel()
+        await wait_at_most(self._clock, self._woken, until - self._now)
 
     async def _list_in_turn(self, session: ApiSession) -> None:
         """List while no other resource does. A custom one, which may hang, gives up its turn."""

@@ -102,19 +102,15 @@ type WatchEvent = ObjectEvent | Bookmark | ErrorStatus | UnknownEvent | BrokenLi
 class WatchDecoder:
     """Decodes one watch stream; make a new one for each request."""
 
-    __slots__ = ("_limit", "_pending", "_size", "_skipping")
+    __slots__ = ("_limit", "_pending", "_skipping", "held")
 
     def __init__(self, limit: int = DEFAULT_LINE_LIMIT) -> None:
         """``limit`` is the longest line in bytes that is still decoded."""
         self._limit = limit
         self._pending: list[bytes] = []
-        self._size = 0
-        self._skipping = False
-
-    @property
-    def held(self) -> int:
+        self.held = 0
         """The number of buffered bytes of the current incomplete line."""
-        return self._size
+        self._skipping = False
 
     def feed(self, chunk: bytes) -> list[WatchEvent]:
         """Consume a chunk and return the events that it completes, in order."""
@@ -143,8 +139,8 @@ class WatchDecoder:
         if self._skipping or not piece:
             return
         self._pending.append(piece)
-        self._size += len(piece)
-        if self._size > self._limit:
+        self.held += len(piece)
+        if self.held > self._limit:
             namespace, name = _names(b"".join(self._pending)[: self._limit])
             self._reset()
             self._skipping = True
@@ -159,7 +155,7 @@ class WatchDecoder:
 
     def _reset(self) -> None:
         self._pending.clear()
-        self._size = 0
+        self.held = 0
         self._skipping = False
 
 

@@ -2,9 +2,9 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from types import TracebackType
-from typing import Protocol, Self
+from typing import Any, Protocol, Self
 
 _TICK = 1e-6
 _ITERATIONS = 8
@@ -78,6 +78,22 @@ async def give_way() -> None:
         await asyncio.sleep(0)
 
 
+async def wait_at_most(clock: Clock, event: asyncio.Event, seconds: float) -> None:
+    """Wait for ``event``, and set it once ``seconds`` have passed."""
+    timer = clock.call_later(seconds, event.set)
+    try:
+        await event.wait()
+    finally:
+        timer.cancel()
+
+
+async def cancel_all(tasks: Collection[asyncio.Future[Any]]) -> None:
+    """Cancel tasks, wait until they have ended, and ignore their errors."""
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
 async def race(*waits: Awaitable[object]) -> None:
     """Wait for the first awaitable to finish, then cancel and await the rest.
 
@@ -87,9 +103,7 @@ async def race(*waits: Awaitable[object]) -> None:
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)
 
 
 class Deadline:

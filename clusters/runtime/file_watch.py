@@ -32,7 +32,7 @@ from watchdog.events import (
 from watchdog.observers import Observer
 from watchdog.observers.api import BaseObserver
 
-from clusters.runtime.clock import Clock
+from clusters.runtime.clock import Clock, wait_at_most
 from clusters.runtime.reread import Reread
 
 RESCAN_SECONDS = 5.0
@@ -98,11 +98,7 @@ class FileWatch(FileSystemEventHandler):
         """Wait for the next change, for at most ``within`` seconds, or until a poll is due."""
         if not self._is_watching:
             within = min(within, max(POLL_SECONDS, shortest_poll))
-        timeout = self._clock.call_later(within, self._changed.set)
-        try:
-            await self._changed.wait()
-        finally:
-            timeout.cancel()
+        await wait_at_most(self._clock, self._changed, within)
         self.follow()
         starts = self._starts
         is_unwatched = not self._is_watching

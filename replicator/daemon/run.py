@@ -15,6 +15,7 @@ from functools import partial
 
 import structlog
 
+from clusters.runtime.clock import cancel_all
 from replicator.agent.local_cluster import Works
 from replicator.agent.start_steps import LISTENERS, start_step
 from replicator.agent.storage.journal import Journal, StoredBatch
@@ -123,9 +124,7 @@ async def _flush_remote_origins(parts: Parts, recording: asyncio.Task[None]) -> 
 
 
 async def _cancel(tasks: list[asyncio.Task[None]]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+    await cancel_all(tasks)
 
 
 def _final_batch(own: OwnOrigin) -> StoredBatch:

@@ -16,7 +16,7 @@ _FROZEN: dict[type, bool] = {}
 _EXCLUDED = frozenset(
     (
         # derived values
-        *("index", "_digest", "_rows", "_outflow"),
+        *("index", "_digest", "_rows", "outflow"),
         *("draft", "waiting", "_prepared", "_received", "_verdicts"),
         *("pending_adverts", "unreported"),
         *("stated", "stated_mark", "decided", "_former"),

@@ -14,7 +14,7 @@ from clusters.errors import ClusterError, ClusterUnavailableError, LeaseConflict
 from clusters.lease.election import Elector
 from clusters.lease.steps import REFUSED, Answer, AskLeader, ReadLease, Step, WriteLease
 from clusters.lease.store import LeaseStore
-from clusters.runtime.clock import Clock, Deadline
+from clusters.runtime.clock import Clock, Deadline, cancel_all, wait_at_most
 from clusters.runtime.problem import Problem
 
 _MIN_WAIT_SECONDS = 0.001
@@ -197,18 +197,12 @@ class Leadership:
                     request.result()
             self._announce()
         finally:
-            for request in requests:
-                request.cancel()
-            await asyncio.gather(*requests, return_exceptions=True)
+            await cancel_all(requests)
 
     async def _sleep_until(self, due: float) -> None:
         """Wait for that time or for new input, and log if the process did not run meanwhile."""
         wait = max(due - self._clock.monotonic(), _MIN_WAIT_SECONDS)
-        timer = self._clock.call_later(wait, self._wake.set)
-        try:
-            await self._wake.wait()
-        finally:
-            timer.cancel()
+        await wait_at_most(self._clock, self._wake, wait)
         if (late := self._clock.monotonic() - due) >= _STALLED_SECONDS:
             _log.warning("agent_stalled", seconds=round(late, 2))
 

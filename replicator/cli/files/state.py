@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from clusters.endpoint_attributes import ATTRIBUTES
-from clusters.runtime.json_values import mapping
+from clusters.runtime.json_values import array, mapping
 from clusters.runtime.problem import ForeignCode
 from crdt import CanonicalError, Head, Stamp, StampError, pack
 from crdt.entries import REMOVE
@@ -141,7 +141,7 @@ def read_state(document: object, source: str, *, signed_bytes: bool = False) -> 
         entries = _signed_entries(decoded)
         state.is_edited = signed_bytes and decoded.is_edited()
     else:
-        entries = parse_entries(_listed(fields, "entries"), source)
+        entries = parse_entries(array(fields.get("entries")), source)
     if all(isinstance(fields.get(name), str) for name in _HEADER):
         state.header = {name: fields[name] for name in _HEADER}
     if signed_bytes and is_snapshot:
@@ -158,13 +158,8 @@ def read_state(document: object, source: str, *, signed_bytes: bool = False) -> 
         (state.part_for(entry.stamp) if is_agents else state.loose).entries.append(entry)
     for item in items:
         state.part_for(item.stamp).items.append(item)
-    state.kept_decisions = parse_entries(_listed(fields, KEPT_DECISIONS), source)
+    state.kept_decisions = parse_entries(array(fields.get(KEPT_DECISIONS)), source)
     return state
-
-
-def _listed(document: Json, name: str) -> list[Any]:
-    rows = document.get(name)
-    return rows if isinstance(rows, list) else []
 
 
 def _decode(document: Json, source: str) -> Decoded:
@@ -206,7 +201,7 @@ def _empty_copies(document: Json, entries: list[StatedEntry], source: str) -> It
     rows = document.get("origins")
     if not isinstance(rows, list):
         rows = [{name: document[name] for name in ("cluster", "stamp") if name in document}]
-    events = (mapping(mapping(row).get("item")) for row in _listed(document, "changes"))
+    events = (mapping(mapping(row).get("item")) for row in array(document.get("changes")))
     stamps = [entry.stamp for entry in entries]
     stamps += (parse_tag(item.get("tag"), f"{source}: changes") for item in events)
     newest: dict[str, int] = {}

@@ -41,7 +41,8 @@ class Report:
 
     def __init__(self, table: Table, saved: PathState, *, is_remote: bool) -> None:
         self._table = table
-        self._state = saved
+        self.last_state = saved
+        """The last result of :meth:`state`."""
         self._is_remote = is_remote
         self._testable_at = inf
         self._saved_at = -inf
@@ -159,17 +160,12 @@ class Report:
             if not scope.port or VerdictScope(service=scope.service) not in verdicts
         }
 
-    @property
-    def last_state(self) -> PathState:
-        """The last result of :meth:`state`."""
-        return self._state
-
     def state(self, now: float, *, at_once: bool = False) -> PathState:
         """Return the cluster's probe results to save for the next leader.
 
         Details that change during an outage are left out, to avoid needless checkpoint writes.
         """
-        has_ports = any(scope.port for scope in self._state.verdicts)
+        has_ports = any(scope.port for scope in self.last_state.verdicts)
         is_first = self._table.cluster.targets and not has_ports
         if self._inputs is not None and (
             at_once or is_first or now - self._saved_at >= _SAVE_SECONDS
@@ -191,6 +187,6 @@ class Report:
                 survivors=frozenset(),
             )
             # The checkpoint compares the state on every tick, which is quick for the same one.
-            if (state := saved_state.capture(self._table, path)) != self._state:
-                self._state = state
-        return self._state
+            if (state := saved_state.capture(self._table, path)) != self.last_state:
+                self.last_state = state
+        return self.last_state

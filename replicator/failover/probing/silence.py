@@ -23,15 +23,11 @@ class Silence:
     """Tracks a remote agent's heartbeats, to tell its cluster's outage from its own restart."""
 
     def __init__(self) -> None:
-        self._heard: float | None = None
+        self.heard: float | None = None
+        """When the last heartbeat came, or the wait for the first one began."""
         self._intervals: deque[float] = deque(maxlen=3)
         self._linked = False
         self._closed_at = -inf
-
-    @property
-    def heard(self) -> float | None:
-        """When the last heartbeat came, or the wait for the first one began."""
-        return self._heard
 
     def note_link(self, now: float, *, linked: bool) -> None:
         """Record whether the direct connection to the remote agent is open.
@@ -48,16 +44,16 @@ class Silence:
         If none has ever come (``heard`` is None), the wait for one starts at the first call's
         ``now``.
         """
-        if self._heard is None:
-            self._heard = now if heard is None else heard
-        elif heard is not None and heard > self._heard:
-            self._intervals.append(heard - self._heard)
-            self._heard = heard
+        if self.heard is None:
+            self.heard = now if heard is None else heard
+        elif heard is not None and heard > self.heard:
+            self._intervals.append(heard - self.heard)
+            self.heard = heard
 
     def is_overdue(self, now: float) -> bool:
         """Whether the remote agent's next heartbeat is overdue."""
         usual = max((_DIRECT_SECONDS, *self._intervals))
-        return self._heard is not None and now - self._heard >= usual + _MARGIN_SECONDS
+        return self.heard is not None and now - self.heard >= usual + _MARGIN_SECONDS
 
     def confirms(self, failing_since: float, now: float) -> bool:
         """Whether a remote agent's missing heartbeats confirm an outage that probes suggest.
@@ -66,10 +62,10 @@ class Silence:
         came during the failures or none has come for a long time. A short gap that begins later, or
         with a closed connection, is more likely a restart of the agent.
         """
-        if self._heard is None:
+        if self.heard is None:
             return False
-        age = now - self._heard
-        if self._closed_at >= self._heard and age < _SUCCESSOR_SECONDS:
+        age = now - self.heard
+        if self._closed_at >= self.heard and age < _SUCCESSOR_SECONDS:
             return False
-        coincides = self._heard <= failing_since + _MARGIN_SECONDS
+        coincides = self.heard <= failing_since + _MARGIN_SECONDS
         return age >= _LONGEST_SECONDS or (coincides and self.is_overdue(now))

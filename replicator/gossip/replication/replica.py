@@ -81,7 +81,7 @@ class Replica:
         self.announcements = Announcements(own, self.remotes, self.sessions)
         self._subscriptions = Subscriptions(self.sessions, self.remotes, own, new_remote)
         self.claimed = self._subscriptions.claimed
-        self._outflow = Outflow()
+        self.outflow = Outflow()
         self._next_number = 1
         self._reissue_at = 0.0
         self.acknowledged: dict[str, Acknowledged] = {}
@@ -354,15 +354,10 @@ class Replica:
 
     # ---- sending and time ----------------------------------------------------------------------
 
-    @property
-    def encoded_chunks(self) -> int:
-        """Number of chunks encoded. One encoded chunk can be sent to several peers."""
-        return self._outflow.encoded
-
     def pull(self, number: int) -> list[bytes]:
         """Return the next frames for session ``number``. Call until the result is empty."""
         session = self.sessions.get(number)
-        return [] if session is None else self._outflow.pull(session, self.announcements.serve)
+        return [] if session is None else self.outflow.pull(session, self.announcements.serve)
 
     def tick(self, now: float, wall_ns: int) -> list[Effect]:
         """Send heartbeats, re-sign the head, replace stalled sources and close dead links."""

@@ -74,7 +74,7 @@ class LiveTls:
         """
         self._files = files
         self._settings = settings or (lambda: files)
-        self._identity = identity
+        self.identity = identity
         self.clusterset = clusterset or identity.trust_domain
         self.now = now
         self.failures = HandshakeFailures(now)
@@ -82,7 +82,8 @@ class LiveTls:
         self._read = contents or (lambda: read(files))
         self._hangs = hangs
         self._contents = self._read()
-        self._state = build(files, self._contents, identity, now(), any_date=True)
+        self.state = build(files, self._contents, identity, now(), any_date=True)
+        """The credentials and contexts used for new handshakes."""
         self._failed: tuple[Contents | None, str] | None = None
         self.reload_errors = 0
         """Failed reloads (``tls_reload_errors_total``). A repeated failure counts once."""
@@ -90,29 +91,20 @@ class LiveTls:
         """The last reload error, or None if the current files are in use."""
 
     @property
-    def state(self) -> TlsState:
-        """The credentials and contexts used for new handshakes."""
-        return self._state
-
-    @property
     def credentials(self) -> Credentials:
-        return self._state.credentials
+        return self.state.credentials
 
     @property
     def refused(self) -> Refused:
         """The current revocation list."""
         return self.credentials.refused
 
-    @property
-    def identity(self) -> PeerIdentity:
-        return self._identity
-
     def trusts(self, context: ssl.SSLContext) -> bool:
         """Return whether every CA in a current or earlier context is still in the trust bundle.
 
         If not, peers verified with that context must be verified again.
         """
-        present = set(self._state.client.get_ca_certs(binary_form=True))
+        present = set(self.state.client.get_ca_certs(binary_form=True))
         return present.issuperset(context.get_ca_certs(binary_form=True))
 
     def on_change(self, call: Callable[[Credentials], None]) -> None:
@@ -133,7 +125,7 @@ class LiveTls:
                 self._failed = None
                 self.last_error = None
                 return False
-            state = build(self._files, contents, self._identity, self.now())
+            state = build(self._files, contents, self.identity, self.now())
         except (ConfigError, PkiError) as error:
             self._reload_failed(contents, error)
             return False
@@ -172,7 +164,7 @@ class LiveTls:
         return problems + self.date_problems()
 
     def _switch(self, state: TlsState) -> None:
-        self._state = state
+        self.state = state
         self._on_change(state.credentials)
 
     def _set_revoked(self, refused: tuple[str, ...]) -> None:
@@ -181,7 +173,7 @@ class LiveTls:
             self._files = replace(self._files, refused=refused)
             credentials = replace(self.credentials, refused=Refused(refused))
             _log.warning("keys_refused", refused=refused)
-            self._switch(replace(self._state, credentials=credentials))
+            self._switch(replace(self.state, credentials=credentials))
 
     def _reload_failed(self, contents: Contents | None, error: ReplicatorError) -> None:
         self.last_error = error

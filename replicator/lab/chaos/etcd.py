@@ -19,7 +19,7 @@ from typing import Any
 
 import aiohttp
 
-from clusters.runtime.clock import Clock
+from clusters.runtime.clock import Clock, cancel_all
 from replicator.errors import CheckFailedError, InputError
 from replicator.lab.chaos.etcd_members import Members, text
 from replicator.lab.chaos.faults import Victims
@@ -71,9 +71,7 @@ class Etcd(Members, Victims):
         self._writers = [asyncio.create_task(self._write(region)) for region in self.regions]
 
     async def stop(self) -> dict[str, int]:
-        for writer in self._writers:
-            writer.cancel()
-        await asyncio.gather(*self._writers, return_exceptions=True)
+        await cancel_all(self._writers)
         return await super().stop()
 
     async def restart_agent(self, region: str) -> None:

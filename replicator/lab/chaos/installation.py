@@ -15,7 +15,7 @@ from typing import Any
 from clusters.names import LABEL_PROXIED, LABEL_SOURCE_CLUSTER
 from clusters.policy import PROBE
 from clusters.reading.opt_in import GLOBAL_ANNOTATION
-from clusters.runtime.clock import Clock
+from clusters.runtime.clock import Clock, cancel_all
 from replicator.cli.console.cluster_access import AGENTS
 from replicator.cli.console.output import warn
 from replicator.errors import UnreachableError
@@ -113,9 +113,7 @@ class Installation:
 
     async def stop(self) -> None:
         """Delete the created namespaces, and warn about any that remain."""
-        for writer in self._writers:
-            writer.cancel()
-        await asyncio.gather(*self._writers, return_exceptions=True)
+        await cancel_all(self._writers)
         await asyncio.gather(
             *(asyncio.to_thread(self._remove, cluster) for cluster in self._clusters.values())
         )

@@ -8,8 +8,9 @@ from typing import Annotated, Self
 
 from pydantic import Field, PrivateAttr, ValidationError
 
+from clusters.folder.yaml_values import Place
 from clusters.names import is_dns_label
-from replicator.config.document import Place, read_document
+from replicator.config.document import read_document
 from replicator.config.loading import faults_of
 from replicator.config.settings import Label, Section
 from replicator.errors import ConfigError

@@ -13,7 +13,7 @@ import struct
 from collections import deque
 from collections.abc import Callable, Mapping
 
-from clusters.runtime.clock import Clock
+from clusters.runtime.clock import Clock, cancel_all
 
 type Ways = tuple[int, ...]
 BOTH: Ways = (0, 1)
@@ -156,10 +156,7 @@ class DelayingRelay:
         if self._server is None:
             return
         self._server.close()
-        handlers = tuple(self.connections.values())
-        for handler in handlers:
-            handler.cancel()
-        await asyncio.gather(*handlers, return_exceptions=True)
+        await cancel_all(tuple(self.connections.values()))
         await self._server.wait_closed()
 
     def cut(self, ways: Ways = BOTH) -> None:

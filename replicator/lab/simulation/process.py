@@ -123,7 +123,7 @@ class Process:
             me, own, self.verifier(), disk.restored_remotes(), self.wall_ns(now), written=dict
         )
         # Agents have no chunk size setting. Small chunks exercise multi-chunk transfers.
-        replica._outflow = Outflow(plan.chunk)  # noqa: SLF001 - agents have no such setting
+        replica.outflow = Outflow(plan.chunk)  # Agents have no such setting.
         for key, value in disk.facts.items():
             if key == REPLACED:
                 replica.decisions.recall(value)

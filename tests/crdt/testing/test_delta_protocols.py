@@ -27,7 +27,6 @@ from crdt.testing import (
     skipped_laws,
 )
 from crdt.testing.arguments import drawn
-from crdt.testing.check import first_breach
 from crdt.testing.copies import clone
 from crdt.testing.correct import g_counter
 from crdt.testing.histories import histories
@@ -37,6 +36,7 @@ from crdt.testing.shorten import shorten
 from crdt.testing.transfers import Transfers
 from testbed.specimens import delta_protocols as protocols
 from testbed.specimens.delta_protocols import FIRST_CONTACT, PROTOCOLS
+from testbed.specimens.first_breach import first_breach
 
 APPENDS = tuple(Do(0, "append", (letter,)) for letter in "xyz")
 STALE_PACKET = Schedule(

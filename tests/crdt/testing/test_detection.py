@@ -22,7 +22,6 @@ from crdt.testing import (
     operation,
 )
 from crdt.testing.arguments import drawn
-from crdt.testing.check import first_breach
 from crdt.testing.correct import g_set, lww_set, or_set
 from crdt.testing.generator import generated
 from crdt.testing.meanings import everything_added
@@ -30,6 +29,7 @@ from crdt.testing.planted import PLANTED, tied_register
 from testbed.specimens.deep import HELD_OUT, TUNED, UNTUNED
 from testbed.specimens.deep_states import folded_increments, removals_by_value
 from testbed.specimens.deep_untuned import dropped_tombstones
+from testbed.specimens.first_breach import first_breach
 
 pytestmark = pytest.mark.extended
 

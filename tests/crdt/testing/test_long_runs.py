@@ -22,12 +22,12 @@ from crdt.testing import (
 )
 from crdt.testing import long_runs as long
 from crdt.testing.arguments import drawn
-from crdt.testing.check import first_breach
 from crdt.testing.correct import g_set
 from crdt.testing.meanings import everything_added
 from crdt.testing.network import Network
 from crdt.testing.search import _Search
 from testbed.specimens import deep_messages, deep_untuned, three_writers
+from testbed.specimens.first_breach import first_breach
 from testbed.specimens.restarts import forked_past
 from testbed.specimens.three_writers import (
     THREE_WRITERS,

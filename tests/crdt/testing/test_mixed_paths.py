@@ -24,8 +24,8 @@ from crdt.testing import (
     operation,
     skipped_laws,
 )
-from crdt.testing.check import first_breach
 from crdt.testing.meanings import total
+from testbed.specimens.first_breach import first_breach
 from testbed.specimens.mixed_paths import (
     BATCHING,
     MIXING,

@@ -32,11 +32,11 @@ from crdt.testing import (
     skipped_laws,
 )
 from crdt.testing.arguments import drawn
-from crdt.testing.check import first_breach
 from crdt.testing.generator import generated
 from crdt.testing.meanings import everything_added
 from crdt.testing.schedule import is_possible
 from testbed.specimens.client_server import CLIENT_SERVER, hard_delete
+from testbed.specimens.first_breach import first_breach
 
 FEW = Budget(examples=12, longest=16)
 SPECIMENS = pytest.mark.parametrize("make", CLIENT_SERVER, ids=lambda make: make.__name__)

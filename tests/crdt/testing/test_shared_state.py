@@ -7,8 +7,8 @@ import pytest
 from hypothesis import strategies as st
 
 from crdt.testing import Budget, Crdt, LawBroken, check_laws, examine, in_place, operation
-from crdt.testing.check import first_breach
 from crdt.testing.correct import ELEMENTS, or_set
+from testbed.specimens.first_breach import first_breach
 
 KEYS = st.sampled_from("klm")
 

@@ -140,10 +140,10 @@ def test_relay_is_used_only_while_the_direct_link_is_down() -> None:
 
 def test_change_is_encoded_once_for_all_peers() -> None:
     mesh = meshed("a", "b", "c", "d")
-    before = mesh["a"].replica.encoded_chunks
+    before = mesh["a"].replica.outflow.encoded
     mesh["a"].publish("10.20.1.4")
     mesh.run(0.1)
-    assert mesh["a"].replica.encoded_chunks == before + 1
+    assert mesh["a"].replica.outflow.encoded == before + 1
 
 
 def test_unchanged_service_does_not_advance_the_version() -> None:

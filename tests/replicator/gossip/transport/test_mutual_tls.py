@@ -299,7 +299,7 @@ class UnvalidatedTls(LiveTls):
     def __init__(self, good: LiveTls, credentials: Credentials) -> None:
         self.__dict__.update(good.__dict__)
         state, client = type(good.state), client_context(credentials)
-        self._state = state(credentials, server_context(credentials), client, client)
+        self.state = state(credentials, server_context(credentials), client, client)
 
 
 def client_only(ca: Authority, usage: x509.ObjectIdentifier) -> Issued:
