@@ -36,7 +36,6 @@ from replicator.reports.diagnosis.steps import Step, Trace
 if TYPE_CHECKING:
     from replicator.cli.results import CountedConnections, ExplainResult
     from replicator.formats.explain import ExplainedRoute
-    from replicator.formats.traces import TraceRow
 
 
 def parse_subject(text: str) -> tuple[str, str, str | None]:
@@ -160,8 +159,8 @@ def _has_endpoints(document: ExplainResult) -> bool:
     return bool(known) or (routed and document["address"] is None)
 
 
-def _title(route: ExplainedRoute, cause: TraceRow | None) -> str:
-    if cause and cause["step"] == Step.NOT_OPTED_IN and route["output"] == "discovery":
+def _title(route: ExplainedRoute, *, kubernetes: bool) -> str:
+    if kubernetes and route["output"] == "discovery":
         return f"{route['title']} (not for clients of a Service)"
     return str(route["title"])
 
@@ -170,7 +169,7 @@ def _show_routes(document: ExplainResult, *, kubernetes: bool) -> None:
     for route in document.get("routes", ()):
         since = "" if route["outcome"] == "normal" else f" Since {tables.moment(route['since'])}."
         dated = route.get("dated_message") if since else None
-        say_wrapped(f"{_title(route, document.get('cause'))}: {dated or route['message'] + since}")
+        say_wrapped(f"{_title(route, kubernetes=kubernetes)}: {dated or route['message'] + since}")
         say(f"Policy: {route['policy']}")
         if route["clusters"]:
             show_rows(tables.ROUTE, route["clusters"], Format.TABLE)

@@ -39,10 +39,13 @@ async def test_differing_ports_date_the_failure_and_do_not_deny_the_ready_pod(fo
         assert "no cluster has one that they can use" in explained.out
 
 
+@pytest.mark.parametrize("pods", [{"pod": None}, {}], ids=["without pods", "with a ready pod"])
 @in_virtual_time
-async def test_explain_says_that_an_unannotated_service_does_not_follow_discovery(folder, capsys):
+async def test_explain_says_that_an_unannotated_service_does_not_follow_discovery(
+    folder, capsys, pods
+):
     async with cart_in_mesa(folder, capsys) as agents:
-        agents.deploy("fjord", pod=None, annotations={})
+        agents.deploy("fjord", annotations={}, **pods)
         await agents.settle()
         explained = await agents.command("explain", "shop/cart")
         assert "HTTP discovery (not for clients of a Service): New connections" in explained.out
