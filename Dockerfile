@@ -29,7 +29,7 @@ RUN printf '%s\n' '#!/opt/replicator/bin/python3' 'from replicator.cli.main impo
 FROM ${BASE}
 LABEL org.opencontainers.image.title="crdt-replicator" \
       org.opencontainers.image.description="Replicates service endpoints between clusters" \
-      org.opencontainers.image.version="2.1.0" \
+      org.opencontainers.image.version="2.2.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 # The node agent runs nft and conntrack. A base image without APT must bring them to run it.
 RUN if command -v apt-get >/dev/null; then \

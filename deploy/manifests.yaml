@@ -233,7 +233,7 @@ spec:
         sysctls: [{name: net.ipv4.ping_group_range, value: "0 65535"}]
       containers:
         - name: agent
-          image: crdt-replicator:2.1.0
+          image: crdt-replicator:2.2.0
           imagePullPolicy: IfNotPresent
           args: [agent, --config, /etc/replicator/agent.yaml]
           env:

@@ -1,3 +1,3 @@
 """Replicates Kubernetes service endpoints between clusters, without a central control plane."""
 
-__version__ = "2.1.0"
+__version__ = "2.2.0"

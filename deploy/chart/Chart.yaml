@@ -2,5 +2,5 @@ apiVersion: v2
 name: crdt-replicator
 description: Replicates service endpoints between clusters
 type: application
-version: 2.1.0
-appVersion: 2.1.0
+version: 2.2.0
+appVersion: 2.2.0
