@@ -15,10 +15,10 @@ import click
 from replicator.cli import drain_connections, verdicts
 from replicator.cli.console.numbers import percentage
 from replicator.cli.console.options import (
-    PATH_TEXT,
     agent_option,
     format_option,
     known_clusters,
+    paths,
     service_option,
 )
 from replicator.cli.console.output import (
@@ -72,7 +72,7 @@ _WITHDRAWAL_TAKES_NAMES = "the StatefulSet members of a withdrawn cluster lose t
 cluster_argument = click.argument("cluster", shell_complete=known_clusters, help="Cluster name.")
 operator_option = click.option(
     "--operator",
-    type=PATH_TEXT,
+    shell_complete=paths,
     metavar="DIR",
     envvar="REPLICATOR_OPERATOR",
     show_envvar=True,

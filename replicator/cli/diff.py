@@ -12,7 +12,7 @@ from clusters.names import is_dns_label
 from replicator.cli.console import tables as c
 from replicator.cli.console.changes import value_text
 from replicator.cli.console.garbage import collection_paused
-from replicator.cli.console.options import PATH_TEXT, agent_option, format_option
+from replicator.cli.console.options import agent_option, format_option, paths
 from replicator.cli.console.output import (
     PEOPLE,
     Format,
@@ -105,13 +105,13 @@ def _read_agents(first: Side, second: Side, agent: str) -> None:
 @click.command()
 @click.argument(
     "first_name",
-    type=PATH_TEXT,
+    shell_complete=paths,
     metavar="CLUSTER|FILE",
     help="Cluster name, snapshot, or output of encode or merge.",
 )
 @click.argument(
     "second_name",
-    type=PATH_TEXT,
+    shell_complete=paths,
     metavar="CLUSTER|FILE",
     help="Cluster name, snapshot, or output of encode or merge.",
 )

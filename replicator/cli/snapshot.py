@@ -13,11 +13,11 @@ from replicator.cli.console import tables as c
 from replicator.cli.console.caveats import silent_clusters
 from replicator.cli.console.garbage import collection_paused
 from replicator.cli.console.options import (
-    PATH_TEXT,
     agent_option,
     files_argument,
     format_option,
     output_option,
+    paths,
 )
 from replicator.cli.console.output import (
     PEOPLE,
@@ -46,7 +46,7 @@ from replicator.gossip.protocol.signatures import TrustStore
 from replicator.gossip.transport.pem import parse_certificates
 from replicator.units import plural
 
-file_argument = click.argument("file", type=PATH_TEXT, help="A snapshot; - is stdin.")
+file_argument = click.argument("file", shell_complete=paths, help="A snapshot; - is stdin.")
 document_option = output_option(DocumentFormat.JSON)
 
 _ORIGINS = (
@@ -91,7 +91,7 @@ def _write(text: str, name: str) -> None:
 @click.option(
     "--file",
     "-f",
-    type=PATH_TEXT,
+    shell_complete=paths,
     default=STDIN,
     metavar="FILE",
     help="File to create or replace; - is stdout.",
@@ -198,7 +198,7 @@ def _show_verdicts(verdicts: list[Verdict], output: Format) -> None:
 @file_argument
 @click.option(
     "--trust-bundle",
-    type=PATH_TEXT,
+    shell_complete=paths,
     required=True,
     metavar="FILE",
     help="PEM bundle of trusted CAs (ca.crt).",

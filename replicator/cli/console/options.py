@@ -15,8 +15,8 @@ from replicator.errors import ReplicatorError
 from replicator.reports.api.client import AgentClient
 
 PATH = click.Path(path_type=Path)
-PATH_TEXT = click.Path(readable=False)
-"""Completed as a path, but left as text that the command checks, because it may be ``-``."""
+paths = PATH.shell_complete
+"""Completes a path that stays text, because it may be ``-`` or the command checks it itself."""
 _DEFAULT_INTERVAL = 2.0
 
 
@@ -65,7 +65,7 @@ def files_argument[F: Callable[..., object]](contents: str) -> Callable[[F], F]:
     """Return the argument ``FILE...``, for files that have these ``contents``."""
     text = f"{contents}; - is stdin."
     return click.argument(
-        "files", type=PATH_TEXT, nargs=-1, required=True, metavar="FILE...", help=text
+        "files", shell_complete=paths, nargs=-1, required=True, metavar="FILE...", help=text
     )
 
 

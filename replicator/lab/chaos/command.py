@@ -11,7 +11,7 @@ import click
 
 from clusters.runtime.clock import SystemClock
 from replicator.cli.console.cluster_access import NAMESPACE
-from replicator.cli.console.options import PATH, PATH_TEXT, ValueChoice, output_option
+from replicator.cli.console.options import PATH, ValueChoice, output_option, paths
 from replicator.cli.console.output import SummaryFormat, emit, render, say, shown_name, table, warn
 from replicator.errors import CheckFailedError, InputError
 from replicator.lab.chaos.ci_reports import junit, sarif
@@ -72,7 +72,7 @@ def _files(report: dict[str, Any]) -> Iterator[tuple[str, str]]:
 @click.command()
 @click.argument(
     "script",
-    type=PATH_TEXT,
+    shell_complete=paths,
     required=False,
     metavar="[SCRIPT]",
     help="YAML fault script. Default: the built-in script.",
