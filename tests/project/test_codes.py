@@ -17,6 +17,8 @@ from clusters.runtime import codes
 from clusters.runtime.problem import Problem
 from deploy.reference.error_codes import sections
 
+pytestmark = pytest.mark.extended
+
 ROOT = Path(__file__).parents[2]
 DECLARED = get_args(codes.Code)
 

@@ -6,6 +6,8 @@ from replicator.gossip.origins.decisions import Subject
 from tests.clusters.makers import CART
 from tests.replicator.dataplane.connections.dispatching import DRAIN, WEST, Region
 
+pytestmark = pytest.mark.extended
+
 NORTH = {"10.3.0.1", "10.3.0.2"}
 UNREADY = {"ready": False, "serving": False}
 FAILBACK_SECONDS = 10

@@ -67,6 +67,7 @@ def commits(mesh: ReplicaMesh) -> int:
     return sum(len(node.changed) for node in mesh.nodes.values())
 
 
+@pytest.mark.extended
 @pytest.mark.covers("P17")
 @pytest.mark.parametrize("share", [0.05, 0.5])
 @pytest.mark.parametrize("seed", range(4))
