@@ -92,7 +92,7 @@ def test_long_schedules_alone_find_a_bug_that_their_schedule_replays(make, law):
     crdt = make()
     laws = [one for one in check.run_laws(crdt) if one.name == law]
     pools = drawn(crdt, 30, 0)
-    breach = next(check._search(crdt, laws, pools, Budget()))
+    breach = next(check.searched(crdt, laws, pools, Budget()))
     assert breach.law.holds(crdt, breach.schedule) is not None
     assert breach.law.holds(make(bug=False), breach.schedule) is None
 
@@ -219,9 +219,9 @@ def test_partial_deltas_cause_no_false_alarm_and_hide_no_bug():
     crdt = crowded_set([st.integers(0, 99)], delta=one_each)
     laws = [law for law in check.run_laws(crdt) if law.name == "meaning"]
     pools, budget = drawn(crdt, 60, 0), Budget(examples=50)
-    assert next(check._search(crdt, laws, pools, budget), None) is not None
+    assert next(check.searched(crdt, laws, pools, budget), None) is not None
     small = replace(budget, longest=14)
-    assert next(check._search(crdt, laws, pools, small), None) is None
+    assert next(check.searched(crdt, laws, pools, small), None) is None
 
 
 def test_a_type_with_restarts_also_gets_every_long_schedule_of_one_without(monkeypatch):
