@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testbed.install import additions, workload
+from testbed.install import additions, node_agents, workload
 from testbed.install.clusters import Cluster, in_parallel
 from testbed.install.scenarios import restore, restore_all_zones
 from testbed.install.setups import SETUPS, installed_commit, kept_or_installed
@@ -115,7 +115,8 @@ def _measure(
 async def _on_clusters(options: argparse.Namespace, results: Results) -> None:
     with tempfile.TemporaryDirectory(prefix="replicator-outage-") as directory:
         async with kept_or_installed(Path(directory), SETUPS["routed"]) as clusters:
-            _measure(clusters, options, results)
+            with node_agents.switched(clusters.values(), on=True):
+                _measure(clusters, options, results)
 
 
 def _options() -> argparse.Namespace:
