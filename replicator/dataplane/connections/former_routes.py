@@ -29,6 +29,6 @@ def _may_have_connections(router: Router, key: ServiceKey, output: Output, clust
     summary = router.summaries.get(key, {}).get(output)
     if summary is None or output is Output.XDS:
         return False
-    if {port.protocol for port in router.inventory.read(key).declared_ports.own} == {"UDP"}:
+    if cluster in summary.emptied and cluster not in summary.unfit:
         return False
-    return cluster not in summary.emptied or cluster in summary.unfit
+    return {port.protocol for port in router.inventory.read(key).declared_ports.own} != {"UDP"}
