@@ -35,4 +35,4 @@ jobs:
           python -m pip install pipx uv
           sudo modprobe --all br_netfilter nf_conntrack
       - run: make .venv/.made
-      - run: sudo env "PATH=$PATH" make release-check ARGS=--part=${{ matrix.part }}
+      - run: sudo env "PATH=$PATH" make release-check ARGS="--again --part=${{ matrix.part }}"

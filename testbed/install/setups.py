@@ -20,6 +20,7 @@ from contextlib import asynccontextmanager
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
+from testbed.checkout import commit_of
 from testbed.kube.build import BuildError
 from testbed.kube.credentials import merge_kubeconfigs
 from testbed.kube.tools import helm
@@ -144,9 +145,7 @@ def roll(folder: Path, source: Path = ROOT, *, with_node_agents: bool = False) -
 
 
 def _record_commit(folder: Path, source: Path) -> None:
-    describe = ["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]
-    commit = run(describe, source).strip() if (source / ".git").exists() else "unknown"
-    (folder / _COMMIT).write_text(commit, encoding="utf-8")
+    (folder / _COMMIT).write_text(commit_of(source), encoding="utf-8")
 
 
 def installed_commit(cluster: Cluster) -> str:

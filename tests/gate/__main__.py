@@ -24,6 +24,7 @@ from bench.outage_report import FROM_TESTS
 from bench.results import RECORDED
 from tests.gate import requirements
 from tests.gate.journal import (
+    JOURNAL,
     Result,
     append,
     complete_run,
@@ -156,7 +157,7 @@ def parse_arguments() -> argparse.Namespace:
         "-k", default="", metavar="EXPRESSION", help="only these tests, as in pytest"
     )
     parser.add_argument("--part", action="append", choices=IN_RELEASE_CHECK, help="only this part")
-    parser.add_argument("--journal", type=Path, default=Path("build/release-check.jsonl"))
+    parser.add_argument("--journal", type=Path, default=JOURNAL)
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--again", action="store_true", help="also repeat the tests that have passed")
     mode.add_argument("--report", action="store_true", help="print the results and run nothing")

@@ -3,13 +3,16 @@
 import hashlib
 import json
 import re
-import subprocess
 import tomllib
 from collections.abc import Iterable
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
+from testbed.checkout import commit_of
+
+JOURNAL = Path("bench/recorded/release-check.jsonl")
+"""It is committed, so that another machine can resume the check."""
 PRODUCT = (
     *("clusters", "crdt", "replicator", "deploy/chart", "deploy/manifests.yaml"),
     *("Dockerfile", "pyproject.toml", "requirements.lock"),
@@ -50,9 +53,7 @@ def read(journal: Path) -> dict[str, list[Result]]:
 
 
 def current_commit() -> str:
-    command = ["git", "describe", "--always", "--dirty", "--exclude=*"]
-    found = subprocess.run(command, capture_output=True, text=True, check=False)
-    return found.stdout.strip() or "an unknown commit"
+    return commit_of(Path.cwd())
 
 
 def current_product() -> str:

@@ -1,13 +1,14 @@
 """The verdict of the whole release check, for journals that the tests write."""
 
+import shutil
 from pathlib import Path
 
 import pytest
 
+from testbed.nodes.programs import run
 from tests.gate import __main__ as gate
-from tests.gate.journal import Result, append, current_product
-
-JOURNAL = Path("build/release-check.jsonl")
+from tests.gate.journal import JOURNAL, Result, append, current_commit, current_product
+from tests.gate.parts import TESTS
 
 
 @pytest.fixture
@@ -95,3 +96,23 @@ def test_starting_the_whole_check_again_forgets_the_complete_run(check):
     fix_product()
     record("second")
     assert check()[0] == 1
+
+
+def git(*words):
+    identity = "-c", "user.name=test", "-c", "user.email=test@example.com"
+    return run(["git", *identity, *words], Path.cwd()).strip()
+
+
+def test_a_new_clone_resumes_the_check_and_its_results_do_not_mark_the_commit(check, monkeypatch):
+    shutil.copy(TESTS.parent / ".gitignore", ".")
+    record("first")
+    git("init")
+    git("add", "--all")
+    git("commit", "--message=Record half of the check")
+    git("clone", ".", "elsewhere")
+    monkeypatch.chdir("elsewhere")
+    record("second")
+    assert check()[0] == 0
+    assert current_commit() == git("rev-parse", "--short=8", "HEAD")
+    set_version("1.1.0")
+    assert current_commit().endswith("-dirty")
