@@ -31,7 +31,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes buildah conntrack debian-archive-keyring debootstrap \
-            bindfs ipset iptables nftables nginx-light vde-switch vde-wirefilter
+            bindfs fish ipset iptables nftables nginx-light vde-switch vde-wirefilter zsh
           python -m pip install pipx uv
           sudo modprobe --all br_netfilter nf_conntrack
       - run: make .venv/.made

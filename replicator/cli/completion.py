@@ -17,14 +17,26 @@ class _Shell(NamedTuple):
     """Where the script is installed, below the home directory."""
     profile: str | None
     """The file that must load it, unless the shell finds it by itself."""
-    preamble: str = ""
+    corrections: tuple[tuple[str, str], ...] = ()
+    """Texts in Click's script, each with its replacement."""
 
 
-_COMPINIT = "(( $+functions[compdef] )) || { autoload -Uz compinit && compinit }\n"
+_ZSH_CORRECTIONS = (
+    # A completed value would replace all of `--option=val`.
+    ("    for type ", "    compset -P 1 '--*='\n    for type "),
+    (" -U", ""),
+    ("#compdef", "(( $+functions[compdef] )) || { autoload -Uz compinit && compinit }\n#compdef"),
+)
+_FISH_CORRECTIONS = (
+    ('split ","', 'split --max 1 ","'),
+    # Only the completion of fish itself expands `~` and variables.
+    ("__fish_complete_path $metadata[2]", "complete --do-complete \"'' \"(commandline -t)"),
+    ("echo $metadata", "echo (commandline -t | string match -r -- '^--.*?=|^')$metadata"),
+)
 _SHELLS = {
     "bash": _Shell("BashComplete", ".bash_completions/{}.sh", ".bashrc"),
-    "zsh": _Shell("ZshComplete", ".zfunc/_{}", ".zshrc", _COMPINIT),
-    "fish": _Shell("FishComplete", ".config/fish/completions/{}.fish", None),
+    "zsh": _Shell("ZshComplete", ".zfunc/_{}", ".zshrc", _ZSH_CORRECTIONS),
+    "fish": _Shell("FishComplete", ".config/fish/completions/{}.fish", None, _FISH_CORRECTIONS),
     "pwsh": _Shell(
         "PowerShellComplete", ".config/powershell/{}.ps1", ".config/powershell/profile.ps1"
     ),
@@ -63,7 +75,10 @@ def _script(shell: _Shell, ctx: click.Context) -> str:
 
     program = ctx.command_path
     completer: type[shell_completion.ShellComplete] = getattr(shell_completion, shell.completer)
-    return shell.preamble + completer(ctx.command, {}, program, _request_variable(program)).source()
+    script = completer(ctx.command, {}, program, _request_variable(program)).source()
+    for text, replacement in shell.corrections:
+        script = script.replace(text, replacement)
+    return script
 
 
 def _show(ctx: click.Context, _: click.Parameter, requested: bool) -> None:  # noqa: FBT001  Click's callback.

@@ -4,6 +4,9 @@ from typing import NotRequired, TypedDict
 
 from replicator.formats.routing import ServiceSample
 
+COUNT_LIFETIME_SECONDS = 15.0
+"""An older count says nothing about the present. A dead node delays a count by less."""
+
 
 class OpenConnections(TypedDict):
     """Established TCP connections from this cluster's nodes to a service in one cluster.

@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.e2e.status_page import IN_CHROMIUM, click, element, reload, row, shows, text_of
@@ -67,6 +69,30 @@ async def test_an_outage_of_half_of_260_services_is_one_entry_that_opens_to_each
             await read(Tab.press, "Escape", 27)
             await read(click, "#verdicts summary")
             await read(shows, "#verdict-list", "mesa is reachable again")
+
+
+@pytest.mark.parametrize(
+    ("overlap", "beginnings"),
+    [(False, ["shop/pay for 10 m", "shop/cart for 20 s"]), (True, ["2 services for 10 m"])],
+)
+@in_virtual_time
+async def test_a_lasting_failover_does_not_hide_behind_one_that_has_ended(
+    tmp_path, overlap, beginnings
+):
+    async with BrowsedAgents(tmp_path, ("fjord", "mesa")) as agents:
+        agents.deploy_everywhere("cart", "pay")
+        await agents.settle(90)
+        agents.deploy("fjord", "cart", pod="unready")
+        await agents.clock.sleep(10)
+        agents.deploy("fjord", "cart")
+        await agents.clock.sleep(1 if overlap else 40)
+        agents.deploy("fjord", "pay", pod="unready")
+        await agents.clock.sleep(610)
+        async with reading(agents, "fjord") as read:
+            await read(shows, "#events", "so far", PATIENCE)
+            entries = await read(Tab.value, ENTRIES)
+            assert "shop/pay" in entries[0]
+            assert all(map(str.startswith, entries, beginnings, strict=False)), entries
 
 
 @in_virtual_time

@@ -19,7 +19,12 @@ from replicator.dataplane.node_agent.flows import Socket
 from replicator.dataplane.node_agent.report import MAX_ROWS, Report
 from replicator.failover.controllers.router import Router
 from replicator.failover.probing.result import Result
-from replicator.formats.connections import ConnectionCount, OpenConnections, Uncounted
+from replicator.formats.connections import (
+    COUNT_LIFETIME_SECONDS,
+    ConnectionCount,
+    OpenConnections,
+    Uncounted,
+)
 from replicator.formats.routing import ServiceSample
 
 _PAUSE_SECONDS = 1.0
@@ -123,8 +128,9 @@ class Census:
             counted["counts_direct"] = True
             if latest.excluded:
                 counted["excluded_nodes"] = _sample(latest.excluded)
-        # A complete count says more than the history does.
-        is_complete = latest is not None and not latest.uncounted and not latest.excluded
+        # A complete and current count says more than the history does.
+        is_current = age is not None and age <= COUNT_LIFETIME_SECONDS
+        is_complete = is_current and not counted["uncounted"] and "excluded_nodes" not in counted
         if not is_complete and (former := former_routes(self._router, cluster, service)):
             counted["former_routes"] = former
         return counted

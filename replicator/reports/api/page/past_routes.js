@@ -55,14 +55,19 @@ function lasted(routes, now) {
   return `${first.first ? "at least " : ""}${length}${routes.every((route) => route.until) ? "" : " so far"}`;
 }
 
-const gravest = (routes) => routes.reduce((worst, route) => (GRAVITY.indexOf(route.outcome) > GRAVITY.indexOf(worst.outcome) ? route : worst));
+/** Returns the route with the gravest outcome, and of several such routes one that still applies. */
+function gravest(routes) {
+  const excess = (route, other) => GRAVITY.indexOf(route.outcome) - GRAVITY.indexOf(other.outcome) || !route.until - !other.until;
+  return routes.reduce((worst, route) => (excess(route, worst) > 0 ? route : worst));
+}
+
 const routeLabel = ({ outcome, output, shadow }) => `${spaced(outcome)} (${output}${shadow ? ", shadow, not applied" : ""})`;
 
 /**
  * Groups abnormal routes into outages, each a list of routes, oldest first.
  *
  * A route that has a new cause joins the outage that the same cluster has just caused for other
- * services. Any other route continues an outage of its own service.
+ * services, unless all of those have recovered. Any other route continues an outage of its own service.
  */
 function outagesOf(routes) {
   if (outagesByRoutes.has(routes)) return outagesByRoutes.get(routes);
@@ -74,7 +79,8 @@ function outagesOf(routes) {
     const before = previous.get(key)?.route.until === route.at ? previous.get(key) : null;
     const causes = route.causes ?? [""]; // an older agent names none, so only time groups its routes
     const added = causes.filter((cause) => !before?.byCause.has(cause));
-    const admits = (open) => open && at - open.joinedAt <= OUTAGE_GAP_MS && !open.keys.has(key);
+    const overlaps = (earlier) => !earlier.until || nanotime(earlier.until) >= at;
+    const admits = (open) => open && at - open.joinedAt <= OUTAGE_GAP_MS && !open.keys.has(key) && open.routes.findLast(overlaps);
     let outage;
     if (added.length || !before) {
       const named = added.length ? added : [""];
