@@ -80,7 +80,8 @@ async def test_an_evacuation_says_that_a_load_balancer_of_pods_keeps_its_clients
     assert warning not in await fjord.decide(*evacuate, "--dry-run", exits=1)  # A last resort.
     await mesa.deploy(front, REMOTE)
     await fjord.routes(front, LOCAL, off=[REMOTE])
-    assert warning not in await fjord.decide("drain", *subject, "--dry-run")
+    plain_drain = await fjord.decide("drain", *subject, "--dry-run")
+    assert f"--evacuate would not move them either: the load balancer {warning}" in plain_drain
     assert warning in await fjord.decide(*evacuate, "--dry-run", exits=1)
     assert warning in await fjord.decide(*evacuate)
     await fjord.routes(front, REMOTE, off=[LOCAL])
