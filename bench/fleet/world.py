@@ -37,6 +37,19 @@ class _Agents(Agents):
         return config
 
 
+class _IdleNode:
+    """The clients' node. The fleet has no model of open connections."""
+
+    def clients(self) -> tuple[str, ...]:
+        return ()
+
+    def is_local(self, _address: str) -> bool:
+        return False
+
+    async def flows(self, _select: object) -> list[object]:
+        return []
+
+
 class World:
     """The clusters, the network between them, and their agents."""
 
@@ -49,6 +62,7 @@ class World:
             for number, name in enumerate((CLIENTS, *fleet.remotes), 1)
         }
         self.west = self.clusters["west"]
+        self.nodes = {CLIENTS: _IdleNode()}
         self.agents = _Agents(folder, self)
         self.used = Usage(lambda: self.clock.now)
         self.clusters[CLIENTS].store.watchers.append(self._stored)
