@@ -152,7 +152,10 @@ async def test_a_udp_flow_moves_without_an_order_when_its_endpoint_is_turned_off
         client.send(b"?")
         [server] = select.select(servers, [], [], 20)[0]
         server.sendto(*server.recvfrom(1))
-        assert client.recv(1) == b"?"
+        try:
+            assert client.recv(1) == b"?"
+        except TimeoutError:  # kube-proxy deleted the flow between the request and the reply.
+            return None
         return servers[server]
 
     assert answered_by() == IPV4.backend

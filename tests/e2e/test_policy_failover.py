@@ -25,7 +25,12 @@ from testbed.policy_objects import pod, policy, to_namespace
 from testbed.waiting import eventually
 from tests.replicator.cli.command import run
 
-pytestmark = [pytest.mark.e2e, pytest.mark.kernel, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.kernel,
+    pytest.mark.slow,
+    pytest.mark.timeout(900, func_only=True),
+]
 
 PEER_PORTS = {"east": 7443, "west": 7444}
 OPERATOR_PORTS = {"east": 7480, "west": 7490}
