@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from tests.replicator.cli.test_completion import ENVIRONMENT
+from testbed.agent_programs import ROOT
 
 pytestmark = pytest.mark.slow
 PRINT_LINE_ON_CONTROL_T = r"""
@@ -28,7 +28,7 @@ def install(tmp_path):
     for name in ("mesa.yaml", "a,b.json"):
         (tmp_path / name).touch()
     variables = {"HOME": str(tmp_path), "PATH": f"{tmp_path}:{os.environ['PATH']}", "TERM": "xterm"}
-    options = {"env": variables | {"PYTHONPATH": ENVIRONMENT["PYTHONPATH"]}, "cwd": tmp_path}
+    options = {"env": variables | {"PYTHONPATH": str(ROOT)}, "cwd": tmp_path}
 
     def in_shell(name):
         shell = shutil.which(name) or pytest.skip(f"{name} is not installed")
