@@ -57,7 +57,9 @@ def discover(cluster, monitor, targets):
 @asynccontextmanager
 async def prometheus_in(cluster, directory):
     """Run Prometheus on a node. Yield a function that refreshes its targets and reads its API."""
-    found = objects(render("podMonitor.enabled=true", "--values", str(cluster.values)))
+    # These clusters run no node agents, which have a PodMonitor of their own.
+    values = "podMonitor.enabled=true,nodeAgent.enabled=false"
+    found = objects(render(values, "--values", str(cluster.values)))
     monitor = only("PodMonitor", found)
     targets, rules, config = (directory / f"{name}.json" for name in ("targets", "rules", "config"))
     rules.write_text(json.dumps(only("PrometheusRule", found)["spec"]))
