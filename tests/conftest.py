@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import structlog
+from aiohttp import web_app
 from hypothesis import HealthCheck, Phase, find, settings
 from hypothesis import strategies as st
 from structlog.dev import ConsoleRenderer, plain_traceback
@@ -106,6 +107,16 @@ def pytest_collection_finish():
 def pytest_xdist_auto_num_workers() -> int:
     """One spare worker fills the waits for sockets and processes; each costs a full collection."""
     return (os.cpu_count() or 1) + 1
+
+
+@pytest.fixture(autouse=True)
+def _release_stopped_agents():
+    """Clear aiohttp's cache of handlers, which keeps whole agents alive, and so their threads.
+
+    Thousands of idle threads slow down every reading of the process's CPU time.
+    """
+    yield
+    web_app._cached_build_middleware.cache_clear()
 
 
 @pytest.fixture(autouse=True)

@@ -458,10 +458,23 @@ class AgentHarness:
         label = b"" if origin is None else f"cluster: {origin}\n".encode()
         return {name: text for name, text in found.items() if label in text}
 
+    def target_slices(self, cluster: str) -> list[dict[str, Any]]:
+        """Return the slices in a cluster's target. Tests poll this, so it uses libyaml."""
+        return [yaml.load(text, yaml.CSafeLoader) for text in self.contents(cluster).values()]
+
+    def ready_addresses(self, cluster: str) -> list[str]:
+        """Return the sorted addresses of the ready endpoints in a cluster's target."""
+        return sorted(
+            endpoint["addresses"][0]
+            for document in self.target_slices(cluster)
+            for endpoint in document["endpoints"]
+            if endpoint["conditions"]["ready"]
+        )
+
     def written(self, cluster: str) -> dict[str, list[str]]:
         """Return the addresses in a cluster's target, by origin."""
         found: dict[str, list[str]] = {}
-        for document in map(yaml.safe_load, self.contents(cluster).values()):
+        for document in self.target_slices(cluster):
             addresses = found.setdefault(document["metadata"]["labels"][_SOURCE_CLUSTER], [])
             addresses += [one for entry in document["endpoints"] for one in entry["addresses"]]
         return found

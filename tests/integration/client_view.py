@@ -2,7 +2,6 @@
 
 from contextlib import asynccontextmanager
 
-import yaml
 from structlog.testing import capture_logs
 
 from clusters.model import ServiceKey
@@ -58,7 +57,7 @@ def ready_in_files(agents, service="cart", at="fjord"):
     """Return the clusters that have a ready endpoint in a target directory."""
     return {
         document["metadata"]["labels"][SOURCE_CLUSTER]
-        for document in map(yaml.safe_load, agents.contents(at).values())
+        for document in agents.target_slices(at)
         if service in map(document["metadata"]["labels"].get, _SERVICE_LABELS)
         if any(entry["conditions"]["ready"] for entry in document["endpoints"])
     }

@@ -43,8 +43,7 @@ async def running(folder, dead, nodes=3, **probes):
 
 
 def turned_off(agents):
-    files = (agents.folder / "fjord" / "target").rglob("*.yaml")
-    entries = (one for file in files for one in yaml.safe_load(file.read_text())["endpoints"])
+    entries = (one for document in agents.target_slices("fjord") for one in document["endpoints"])
     return {one["addresses"][0] for one in entries if not one["conditions"]["ready"]}
 
 

@@ -27,9 +27,7 @@ def use_mode(agents, mode, **target):
 
 
 def ready(agents):
-    slices = map(yaml.safe_load, agents.contents("fjord").values())
-    entries = (entry for one in slices for entry in one["endpoints"])
-    return sorted(entry["addresses"][0] for entry in entries if entry["conditions"]["ready"])
+    return agents.ready_addresses("fjord")
 
 
 def of_mcs(kind):

@@ -67,9 +67,7 @@ class FailoverHarness:
         await asyncio.sleep(35)
 
     def ready(self):
-        files = (self.agents.folder / "mesa" / "target").rglob("*.yaml")
-        slices = [yaml.safe_load(file.read_text()) for file in files]
-        return sum(one["conditions"]["ready"] for each in slices for one in each["endpoints"])
+        return len(self.agents.ready_addresses("mesa"))
 
     def problems(self):
         return [one["code"] for one in self.agents[MESA].views.status()["problems"]]

@@ -31,9 +31,7 @@ async def machines(folder, capsys):
 
 
 def used_by_fra(agents):
-    slices = map(yaml.safe_load, agents.contents("fra").values())
-    ready = (e for one in slices for e in one["endpoints"] if e["conditions"]["ready"])
-    return {agents.clusters.pods[endpoint["addresses"][0]].cluster for endpoint in ready}
+    return {agents.clusters.pods[address].cluster for address in agents.ready_addresses("fra")}
 
 
 @in_virtual_time

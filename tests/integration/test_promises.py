@@ -5,7 +5,6 @@ import shutil
 from datetime import timedelta
 
 import pytest
-import yaml
 
 from replicator.gossip.protocol.revocation import fingerprint
 from replicator.gossip.protocol.signatures import CertificateSigner, der
@@ -18,9 +17,7 @@ REAL, FORGED = "10.1.0.1", "10.66.6.6"
 
 
 def ready(agents, cluster="mesa"):
-    slices = map(yaml.safe_load, agents.contents(cluster).values())
-    entries = (entry for one in slices for entry in one["endpoints"])
-    return {entry["addresses"][0] for entry in entries if entry["conditions"]["ready"]}
+    return set(agents.ready_addresses(cluster))
 
 
 async def replace_pod(agents, name):

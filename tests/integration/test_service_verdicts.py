@@ -31,9 +31,7 @@ def probe(agents, *blocked, **scope):
 
 
 def ready(agents):
-    files = (agents.folder / "fjord" / "target").rglob("*.yaml")
-    endpoints = [one for file in files for one in yaml.safe_load(file.read_text())["endpoints"]]
-    return {one["addresses"][0] for one in endpoints if one["conditions"]["ready"]}
+    return set(agents.ready_addresses("fjord"))
 
 
 @in_virtual_time

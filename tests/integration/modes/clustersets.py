@@ -5,8 +5,6 @@ from contextlib import nullcontext
 from itertools import combinations, count
 from random import Random
 
-import yaml
-
 from replicator.daemon.surroundings import Surroundings
 from replicator.gossip.origins.decisions import Decision, Subject
 from replicator.reports.api.queries import Queries
@@ -89,7 +87,7 @@ class OnDirectories(_Mode):
         temporary.replace(self.agents.folder / cluster / "source/shop.json")
 
     def slices(self):
-        return [yaml.load(text, yaml.CSafeLoader) for text in self.agents.contents(HOME).values()]
+        return self.agents.target_slices(HOME)
 
 
 class OnApiServers(_Mode):
