@@ -23,6 +23,10 @@ COMMITS = {
 """The commit of each version, oldest first."""
 RELEASES = tuple(COMMITS.values())
 PREVIOUS = next(reversed(COMMITS))
+NEW_FORMATS = frozenset(
+    COMMITS[version] for version in ("0.1", "1.0", "1.1", "1.2", "1.7", "1.8", "1.14", "2.0", "2.1")
+)
+"""The releases that changed the format of the journal or the slices."""
 
 
 def since(version):

@@ -8,11 +8,12 @@ import pytest
 from replicator.cli.main import main
 from tests.compat.agents import FIXTURES, eventually
 from tests.compat.record import DECISIONS, JSON_COMMANDS, command_keys
-from tests.compat.releases import COMMITS, PREVIOUS, RELEASES
+from tests.compat.releases import COMMITS, NEW_FORMATS, PREVIOUS, RELEASES
 from tests.compat.surface import static_surface
 from tests.integration.advised_clusterset import commands_in
 
 pytestmark = pytest.mark.extended
+IN_CI = NEW_FORMATS | {COMMITS[PREVIOUS]}
 
 
 def decide(agents, line):
@@ -37,7 +38,10 @@ def assert_restored(agents, written):
     eventually(lambda: agents.written("west") == written)
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize(
+    "release",
+    [pytest.param(one, marks=() if one in IN_CI else pytest.mark.slow) for one in RELEASES],
+)
 def test_state_and_public_surface_survive_an_upgrade(
     release, restored, tmp_path, capsys, monkeypatch
 ):

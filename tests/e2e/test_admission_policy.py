@@ -41,6 +41,7 @@ async def may_patch(api, path, body):
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.asyncio(loop_scope="session")
 async def test_turning_the_policy_on_stops_the_agent_from_changing_other_pods(planes, name):
     plane, pods = planes["a"], f"/api/v1/namespaces/{name}/pods"

@@ -175,7 +175,8 @@ def test_writes_that_keep_failing_page(play, interval):
     assert story.named("ReplicatorWritesRefused")[0].at <= FAULT + 300 + 2 * interval
 
 
-@pytest.mark.parametrize("how", ["kill", pytest.param("stop", marks=slow)])
+@slow
+@pytest.mark.parametrize("how", ["kill", "stop"])
 def test_alerts_of_an_outage_keep_firing_through_a_leader_change(play, how):
     steps = f"{FAULT} cut west 900", f"269.5 leader east {how} new-disk"
     story = play({"web": "/ab/"}, *steps, minutes=8)

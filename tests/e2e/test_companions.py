@@ -123,6 +123,7 @@ async def test_moving_the_only_pod_to_another_node_always_leaves_a_ready_endpoin
     assert all("rs" in state.values() for state in seen), seen
 
 
+@pytest.mark.slow
 async def test_a_selector_switch_beside_a_refused_port_keeps_the_old_node_forwarding(
     hub, edge, name
 ):
@@ -214,6 +215,7 @@ async def test_a_companion_takes_its_services_new_ip_families_and_keeps_its_node
         assert node_ports(found) == ports
 
 
+@pytest.mark.slow
 async def test_a_foreign_service_with_the_companions_name_is_left_alone(hub, edge, name):
     name = f"{name}-{'x' * 63}"[:63]
     foreign = await hub.api.create(SERVICES, service(node_companion_name(name)))
@@ -287,6 +289,7 @@ async def test_a_headless_service_is_not_exported_through_node_ports_and_gets_an
     await edge.imports(name, {})
 
 
+@pytest.mark.slow
 async def test_a_new_agent_keeps_all_ports_and_restores_a_companion_deleted_meanwhile(
     hub, edge, name
 ):

@@ -71,6 +71,7 @@ async def running(directory, envoy, affinity, *, config=EXAMPLE, east=PODS, west
         yield env, pods, client
 
 
+@pytest.mark.slow
 @isolated
 async def test_envoy_leaves_a_remote_region_that_answers_503(tmp_path, envoy):
     async with running(tmp_path, envoy, "none") as (_, pods, client):

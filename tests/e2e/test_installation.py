@@ -76,6 +76,7 @@ def test_crds_of_another_tool_are_never_changed(helm, owner):
     assert [finding.code for finding in check_cluster(None)] == ["crd_outdated"] * 2
 
 
+@pytest.mark.slow
 def test_upgrade_reuses_the_values_of_the_previous_chart(helm, name, tmp_path):
     archive = ["git", "archive", "-o", tmp_path / "old.tar", COMMITS[PREVIOUS], "deploy/chart"]
     if subprocess.run(archive, cwd=DEPLOY.parent, check=False).returncode:
@@ -97,6 +98,7 @@ def test_upgrade_reuses_the_values_of_the_previous_chart(helm, name, tmp_path):
     assert crd_state() == before
 
 
+@pytest.mark.slow
 def test_the_chart_works_as_an_aliased_conditional_subchart(helm, name, tmp_path):
     parent = tmp_path / "platform"
     shutil.copytree(CHART, parent / "charts" / "crdt-replicator")
@@ -126,6 +128,7 @@ def test_join_leaves_no_private_key_in_an_annotation(name, tmp_path):
     assert not any(secret["metadata"].get("annotations") for secret in secrets)
 
 
+@pytest.mark.slow
 def test_doctors_coredns_findings_clear_once_their_fixes_are_applied():
     kubectl("create --filename deploy/chart/files/crds")
     crd_state()
@@ -146,6 +149,7 @@ def test_doctors_coredns_findings_clear_once_their_fixes_are_applied():
     assert list(check_cluster(None)) == []
 
 
+@pytest.mark.slow
 def test_join_and_doctor_report_overlaps_with_the_pod_cidrs_of_nodes(name, tmp_path, capsys):
     spec = {"podCIDRs": ["10.244.0.0/24", "fd00:10:244::/64"]}
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": spec}

@@ -113,6 +113,7 @@ def k3s(clusters, planes, tmp_path, monkeypatch):
     return clusters
 
 
+@slow
 def test_join_writes_nothing_if_two_kubeconfigs_name_their_clusters_alike(k3s):
     done = k3s.join("east", "west")
     assert (done.status, done.out) == (2, "")
@@ -217,6 +218,7 @@ def test_join_writes_nothing_if_a_cluster_rejects_the_user(clusters):
     assert "the Secret of west cannot be checked" in done.error
 
 
+@slow
 def test_join_keeps_the_certificate_of_another_clustersets_member_of_the_same_name(clusters):
     assert clusters.join("east").status == 0
     clusters.configure("east", "east")
@@ -265,6 +267,7 @@ def _level(clusters, context):
     return namespace["metadata"]["labels"].get(LEVEL)
 
 
+@slow
 def test_join_allows_node_agents_only_in_a_namespace_that_it_creates(clusters):
     clusters.admin("west", f"create namespace {clusters.namespace}")
     clusters.admin("west", f"label namespace {clusters.namespace} {LEVEL}=restricted")

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import pytest
 
 from crdt.testing.command import main
+from tests.support.slow_cases import slow_after_first
 
 pytestmark = pytest.mark.e2e
 
@@ -58,7 +59,7 @@ CASES = {
 }
 
 
-@pytest.mark.parametrize("language", CASES)
+@pytest.mark.parametrize("language", slow_after_first(CASES))
 def test_an_example_passes_and_a_planted_bug_breaks_a_law(language, tmp_path, monkeypatch, capsys):
     example = CASES[language]
     monkeypatch.chdir(shutil.copytree(EXAMPLES / language, tmp_path / language))

@@ -33,6 +33,7 @@ def consumer_view(one: Imported) -> tuple[object, ...]:
     return spec["ports"], spec["type"], derived["ports"], readiness(one.slices)
 
 
+@pytest.mark.slow
 async def test_restarting_all_agents_rewrites_no_import_object(
     mcs: MulticlusterMesh, name: str
 ) -> None:
@@ -124,6 +125,7 @@ async def _restored(mcs: MulticlusterMesh, name: str, path: str, mark: str) -> I
     return await mcs.expect_import("west", name, {"east"})
 
 
+@pytest.mark.slow
 async def test_imports_return_after_the_crds_are_removed_and_reinstalled(
     mcs: MulticlusterMesh, name: str, crds: tuple[object, ...]
 ) -> None:

@@ -58,6 +58,7 @@ async def writes(
     )
 
 
+@pytest.mark.slow
 async def test_an_idle_system_writes_nothing(mcs: MulticlusterMesh, name: str) -> None:
     for host, cluster in enumerate(mcs.planes):
         await mcs.offer(cluster, name, {f"10.3.40.{host}": True, f"10.3.41.{host}": False})
@@ -158,6 +159,7 @@ async def test_deletions_during_an_agent_outage_are_not_resurrected(
         await mcs.expect_none(cluster, gone, seconds=20.0)
 
 
+@pytest.mark.slow
 async def test_unmanaged_objects_with_the_imports_name_are_left_alone(
     mcs: MulticlusterMesh, name: str
 ) -> None:

@@ -38,6 +38,7 @@ def two_outages(play):
     return play({"pay": ONLY_IN_WEST, "web": ONLY_IN_WEST, "api": ONLY_IN_WEST}, *steps, minutes=5)
 
 
+@pytest.mark.slow
 def test_second_outage_is_notified_while_the_first_is_paging(play, notify):
     pages = notify(two_outages(play))
     assert [page.services for page in pages] == [{"shop/pay"}, {"shop/pay", "shop/web"}]

@@ -11,7 +11,6 @@ import pytest
 from testbed.agents import Mesh
 from testbed.kube.audit import Call
 from testbed.objects import SERVICES, SLICES, change, names, offer, readiness, versions
-from tests.support.slow_cases import slow_after_first
 
 pytestmark = [
     pytest.mark.e2e,
@@ -41,6 +40,7 @@ async def test_restarting_all_agents_rewrites_no_slice(mesh: Mesh, name: str) ->
         assert [write for write in writes if write.resource != "events"] == []
 
 
+@pytest.mark.slow
 async def test_a_killed_importer_catches_up_after_its_restart(mesh: Mesh, name: str) -> None:
     kept, changed, gone, made = (f"{name}-{what}" for what in ("kept", "changed", "gone", "made"))
     api = mesh.planes["a"].admin
@@ -134,7 +134,8 @@ async def test_stopping_an_agent_withdraws_no_endpoints(mesh: Mesh, name: str) -
     await mesh.expect("a", name, {"10.2.24.1": True}, source="b")
 
 
-@pytest.mark.parametrize("how", slow_after_first(["stopped", "killed"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["stopped", "killed"])
 async def test_agents_survive_a_restart_of_their_api_server(
     mesh: Mesh, name: str, how: str
 ) -> None:

@@ -211,6 +211,7 @@ async def test_envoy_with_active_health_checks_stops_using_a_drained_cluster(tmp
         await polling.reaches("west")
 
 
+@pytest.mark.slow
 @isolated
 async def test_a_new_grpc_client_is_served_while_the_leader_waits_for_a_peer(tmp_path):
     async with XdsTestbed(tmp_path) as env:
@@ -241,6 +242,7 @@ async def test_draining_hosts_get_no_traffic_even_if_they_are_the_majority(tmp_p
         assert await client.sample(100) == {"east": 100}
 
 
+@pytest.mark.slow
 @isolated
 async def test_prometheus_discovers_the_pods_of_both_clusters(tmp_path, prometheus):
     async def discovered():

@@ -10,7 +10,7 @@ from replicator.reports.views import traces
 from replicator.reports.views.service_facts import FactReader
 from testbed.world.schedule import CLUSTERS, Schedule, Step
 from tests.explorer.single_faults import FAULTS, draw, play
-from tests.support.slow_cases import slow_after_first
+from tests.support.slow_cases import slow_after_first, slow_except_every
 
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))]
 MAY_GO_UNREPORTED = ("leader", "api", "slow")
@@ -64,7 +64,9 @@ def draw_outage(outage, second):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.replace(" {}", ""))
+@pytest.mark.parametrize(
+    "fault", slow_except_every(2, FAULTS), ids=lambda fault: fault.replace(" {}", "")
+)
 def test_the_first_entry_reports_a_single_fault_and_blames_nothing_healthy(fault, seed):
     schedule = draw(fault, seed)
     violations, named = play(schedule)

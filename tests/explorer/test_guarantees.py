@@ -39,7 +39,7 @@ def _assert_only_known_violations(schedule, name, options="", *, own_seed=True):
 @pytest.mark.parametrize(
     "offset", [0, pytest.param(1, marks=pytest.mark.slow)], ids=["own-seed", "next-seed"]
 )
-@pytest.mark.parametrize("name", slow_except_every(9, HISTORIES))
+@pytest.mark.parametrize("name", slow_except_every(18, HISTORIES))
 def test_a_history_that_once_failed_violates_no_guarantee(name, offset):
     schedule = Schedule.parse(HISTORIES[name].read_text())
     seed = schedule.seed + offset
@@ -75,7 +75,7 @@ def test_a_random_schedule_with_a_large_rollout_violates_no_guarantee(seed):
     _assert_only_known_violations(draw(seed), seed)
 
 
-@pytest.mark.parametrize("seed", slow_except_every(16, WRITERS))
+@pytest.mark.parametrize("seed", slow_after_first(WRITERS))
 def test_a_random_schedule_with_single_writers_violates_no_guarantee(seed):
     _assert_only_known_violations(draw(seed), seed)
 
@@ -86,7 +86,7 @@ def test_a_second_ready_writer_is_noticed(monkeypatch):
     assert any("writer/several" in play(draw(seed), until="writer") for seed in WRITERS)
 
 
-@pytest.mark.parametrize("seed", slow_except_every(16, SMALL))
+@pytest.mark.parametrize("seed", slow_after_first(SMALL))
 def test_a_small_installation_violates_no_guarantee(seed):
     _assert_only_known_violations(draw(seed), seed)
 

@@ -35,11 +35,7 @@ EVENTS = {
 }
 """What happens to the bystander, and the margin in seconds. A neighbour changes whose turn a probe
 is, so the margins follow the probe intervals of a cluster, a zone and a pod."""
-QUICK = {
-    ("webhook", "rollout"),
-    ("overload", "nothing"),
-    ("external", "dead-region"),
-}
+QUICK = {("external", "dead-region")}
 COSTLY = {"crashed-pods", "silent-services"}
 """These mistakes meet only the faults whose probes they compete with."""
 SECONDS = 70

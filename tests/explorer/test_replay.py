@@ -19,6 +19,7 @@ def test_a_schedule_survives_its_text_form():
         assert Schedule.parse(str(draw(seed))) == draw(seed)
 
 
+@pytest.mark.slow
 def test_two_plays_of_a_schedule_have_the_same_trace():
     def trace():
         lines = []

@@ -29,6 +29,7 @@ from tests.integration.source_accidents import (
     stays,
     two_slices,
 )
+from tests.support.slow_cases import slow_after_first, slow_except_every
 from tests.support.volumes import Volumes
 
 LONG_AGO = (1e9, 1e9)
@@ -60,17 +61,20 @@ def team_with_manifest(agents, source):
 
 @pytest.mark.parametrize(
     ("is_read_only", "when"),
-    [
-        (True, "running"),
-        (True, "stopped"),
-        (True, "stopped without journal"),
-        (False, "running"),
-        (False, "stopped"),
-        (True, "upgraded"),
-        (False, "upgraded"),
-    ],
+    slow_except_every(
+        2,
+        [
+            (True, "running"),
+            (True, "stopped"),
+            (True, "stopped without journal"),
+            (False, "running"),
+            (False, "stopped"),
+            (True, "upgraded"),
+            (False, "upgraded"),
+        ],
+    ),
 )
-@pytest.mark.parametrize("ending", ["remounted", "accepted"])
+@pytest.mark.parametrize("ending", slow_after_first(["remounted", "accepted"]))
 async def test_an_unmounted_source_stays_published_until_it_returns_or_is_accepted(
     agents, source, volumes, is_read_only, when, ending
 ):
@@ -109,11 +113,16 @@ async def test_a_mount_point_with_another_uid_is_not_an_emptied_source(agents, s
 
 @pytest.mark.parametrize(
     ("when", "damage"),
-    [
-        case
-        for case in product(["running", "stopped", "upgraded", "stopped without journal"], DAMAGES)
-        if case != ("stopped without journal", "truncated")
-    ],
+    slow_except_every(
+        5,
+        [
+            case
+            for case in product(
+                ["running", "stopped", "upgraded", "stopped without journal"], DAMAGES
+            )
+            if case != ("stopped without journal", "truncated")
+        ],
+    ),
 )
 async def test_a_damaged_slice_stays_published_until_its_file_is_deleted(
     agents, source, when, damage
@@ -328,7 +337,7 @@ async def test_a_stray_file_keeps_no_address_of_a_deleted_invalid_file(agents, s
     await becomes(agents, ONE)
 
 
-@pytest.mark.parametrize("damage", ["invalid", "dangling", "mistyped"])
+@pytest.mark.parametrize("damage", slow_after_first(["invalid", "dangling", "mistyped"]))
 async def test_without_a_journal_an_edit_waits_for_a_damaged_file(agents, source, damage):
     two_slices(source)
     await agents.settle()
@@ -534,7 +543,7 @@ async def test_a_subdirectory_that_is_replaced_by_a_link_is_withdrawn(agents, so
     assert "is not read" in (await doctor(agents))[1]
 
 
-@pytest.mark.parametrize("is_read_only", [False, True])
+@pytest.mark.parametrize("is_read_only", slow_after_first([False, True]))
 @pytest.mark.parametrize("ending", ["generated", "moved into place", "accepted"])
 async def test_a_source_that_a_reboot_has_cleared_stays_published_until_it_is_filled(
     agents, source, volumes, is_read_only, ending

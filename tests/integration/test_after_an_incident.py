@@ -70,6 +70,7 @@ async def replace_leader(agents, end, scraped):
     assert set(agents.leaders()) & set(FJORD) == set(FJORD) - {leader}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_log_and_metrics_name_the_victims_across_leaders_and_restarts(tmp_path):
     scraped = defaultdict(list)
@@ -146,6 +147,7 @@ async def history(agents, *options, at="fjord"):
     return " ".join((done.out + done.err).split())
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_history_keeps_an_outage_beside_decisions_despite_restarts(
     tmp_path, capsys, monkeypatch

@@ -7,6 +7,7 @@ from replicator.reports.diagnosis.findings import assess
 from testbed.virtual.object_store import clone
 from testbed.world.clusterset import HOME, Layout, play
 from tests.support.clustersets import on_clusters
+from tests.support.slow_cases import slow_after_first, slow_except_every
 from tests.support.work import counting_calls
 
 WEB = ServiceKey("shop", "web")
@@ -43,7 +44,7 @@ async def probed_clusters(world):
     return {name for name in world.names[1:] if world.probes.keys() & addresses(world, name)}
 
 
-@pytest.mark.parametrize("kind", ["global", "import"])
+@pytest.mark.parametrize("kind", slow_after_first(["global", "import"]))
 @on_clusters(5)
 async def test_replaced_pod_costs_one_plan_and_rereads_only_its_copy(world, kind, monkeypatch):
     deploy_web(world, kind)
@@ -61,6 +62,7 @@ async def test_replaced_pod_costs_one_plan_and_rereads_only_its_copy(world, kind
         assert not planner.plan(WEB)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["global", pytest.param("import", marks=pytest.mark.slow)])
 def test_each_further_cluster_adds_little_to_the_work_of_a_change(tmp_path, kind):
     async def calls_for_changes(world):
@@ -82,13 +84,16 @@ def test_each_further_cluster_adds_little_to_the_work_of_a_change(tmp_path, kind
 
 @pytest.mark.parametrize(
     ("cluster", "annotations", "port", "probed"),
-    [
-        (HOME, {"probe": "false"}, 80, set()),
-        (HOME, {"failover": "c2"}, 80, {"c2"}),
-        (HOME, {}, 3306, set()),
-        ("c1", {}, 3306, set()),
-        ("c1", {"probe": "false"}, 80, {"c2"}),
-    ],
+    slow_except_every(
+        3,
+        [
+            (HOME, {"probe": "false"}, 80, set()),
+            (HOME, {"failover": "c2"}, 80, {"c2"}),
+            (HOME, {}, 3306, set()),
+            ("c1", {}, 3306, set()),
+            ("c1", {"probe": "false"}, 80, {"c2"}),
+        ],
+    ),
 )
 @on_clusters(3)
 async def test_changed_service_applies_to_the_probes_of_every_cluster(
@@ -128,6 +133,7 @@ async def test_unprobed_service_leaves_a_dead_node_after_a_routine_write(world):
     assert await world.failover_seconds(["web"]) < 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["region", pytest.param("zone", marks=pytest.mark.slow)])
 @pytest.mark.parametrize(
     "policy",

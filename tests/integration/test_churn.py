@@ -19,6 +19,7 @@ from tests.clusters.makers import HTTP, endpoints_of, entry, object_of, slice_of
 from tests.explorer.runner import in_world
 from tests.support.containers import container_sizes
 from tests.support.routing_harness import CONTROLLER
+from tests.support.slow_cases import slow_after_first
 
 SERVICES = {"web": "ab/ab/ab"}
 GLOBAL = {"replicator.dev/global": "true"}
@@ -136,13 +137,14 @@ def growing_containers(rounds=5):
     return {name: one for name, one in series.items() if all(a < b for a, b in pairwise(one))}
 
 
-@pytest.mark.parametrize("has_crds", [True, False])
+@pytest.mark.parametrize("has_crds", slow_after_first([True, False]))
 def test_no_container_keeps_growing_while_objects_with_new_names_come_and_go(has_crds, monkeypatch):
     if not has_crds:
         monkeypatch.setattr(ImportPipeline, "_poll_import_crd", lambda _: None)
     assert growing_containers() == {}
 
 
+@pytest.mark.slow
 def test_the_churn_finds_a_planted_leak(monkeypatch):
     monkeypatch.setattr(NodeIndex, "discard", lambda *_: None)
     assert "NodeIndex._nodes" in growing_containers(rounds=3)

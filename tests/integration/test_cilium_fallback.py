@@ -4,6 +4,7 @@ import pytest
 
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import SOURCE_CLUSTER, follow, on_api_servers
+from tests.support.slow_cases import slow_after_first
 
 
 def has_fallback(agents, service):
@@ -16,8 +17,10 @@ def has_fallback(agents, service):
     )
 
 
-@pytest.mark.parametrize("fallback", ["auto", True])
-@pytest.mark.parametrize("policy", ["internalTrafficPolicy", "externalTrafficPolicy"])
+@pytest.mark.parametrize("fallback", slow_after_first(["auto", True]))
+@pytest.mark.parametrize(
+    "policy", slow_after_first(["internalTrafficPolicy", "externalTrafficPolicy"])
+)
 @pytest.mark.parametrize("cilium", ["1.20.6", ""])
 @in_virtual_time
 async def test_a_local_traffic_policy_gets_a_fallback_only_without_cilium(

@@ -9,6 +9,7 @@ from replicator.gossip.protocol.signatures import CertificateSigner, der
 from replicator.gossip.transport.certificate_authority import issue_operator
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
+from tests.support.slow_cases import slow_after_first
 
 HOUR = 3600
 DAY = 24 * HOUR
@@ -148,7 +149,7 @@ async def test_a_decision_whose_operator_was_revoked_meanwhile_does_not_return(a
     assert in_force(agents) == {}
 
 
-@pytest.mark.parametrize("stop", ["stop", "kill"])
+@pytest.mark.parametrize("stop", slow_after_first(["stop", "kill"]))
 @in_virtual_time
 async def test_a_relayed_cluster_stays_fresh_after_a_restart_with_an_earlier_clock(folder, stop):
     async with AgentHarness(folder) as agents:

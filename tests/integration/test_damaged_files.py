@@ -25,6 +25,7 @@ from tests.integration.source_accidents import (
     keep_uid_in_target,
     stays,
 )
+from tests.support.slow_cases import slow_after_first
 
 CART, PAY = ServiceKey("shop", "cart"), ServiceKey("shop", "pay")
 TEMPLATE = "{{ range services }}\nkind: ["
@@ -131,7 +132,7 @@ async def test_an_old_journal_waits_for_a_template_that_has_changed(agents, sour
     await stays(agents, THREE)
 
 
-@pytest.mark.parametrize("has_links", [False, True])
+@pytest.mark.parametrize("has_links", slow_after_first([False, True]))
 async def test_an_old_journal_supplies_nothing_while_descriptors_are_short(
     agents, source, monkeypatch, has_links
 ):

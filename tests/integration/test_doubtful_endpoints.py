@@ -15,6 +15,7 @@ from tests.integration.client_view import (
     on_api_servers,
     run_pods,
 )
+from tests.support.slow_cases import slow_after_first
 
 NAMES = "fjord", "west", "north"
 WEST, NORTH = {"west"}, {"north"}
@@ -163,7 +164,9 @@ async def test_a_new_service_whose_probes_are_slow_is_never_turned_off(tmp_path)
 # Silent clusters
 
 
-@pytest.mark.parametrize("policy", [{}, ACTIVE_AND_PASSIVE], ids=["shared", "active and passive"])
+@pytest.mark.parametrize(
+    "policy", slow_after_first([{}, ACTIVE_AND_PASSIVE]), ids=["shared", "active and passive"]
+)
 @in_virtual_time
 async def test_nothing_moves_if_only_the_agents_stop(tmp_path, policy):
     async with clusterset(tmp_path, policy=policy) as (agents, _):
@@ -252,7 +255,9 @@ async def test_a_server_that_refuses_during_its_restart_gets_its_clients_back(tm
         assert clusters_in_use(agents) == WEST
 
 
-@pytest.mark.parametrize("policy", [{}, ACTIVE_AND_PASSIVE], ids=["default order", "list"])
+@pytest.mark.parametrize(
+    "policy", slow_after_first([{}, ACTIVE_AND_PASSIVE]), ids=["default order", "list"]
+)
 @in_virtual_time
 async def test_a_service_made_global_during_an_outage_avoids_the_dead_region(tmp_path, policy):
     async with on_api_servers(tmp_path) as agents:

@@ -9,6 +9,7 @@ from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import as_operator, cart_in_mesa
+from tests.support.slow_cases import slow_after_first
 
 CLUSTERS = ("east", "west", "south", "north")
 WAIT = "drain west --wait --timeout=1s"
@@ -111,7 +112,9 @@ async def test_impact_holds_failed_probes_only_against_a_service_that_is_probed(
         assert await statuses(agents, "impact mesa --service shop/cart", at="fjord") == [status]
 
 
-@pytest.mark.parametrize("command", ["drain west", "undrain west", "weight west 50", "stale keep"])
+@pytest.mark.parametrize(
+    "command", slow_after_first(["drain west", "undrain west", "weight west 50", "stale keep"])
+)
 @in_virtual_time
 async def test_a_decision_at_an_agent_without_links_applies_but_is_incomplete(clusterset, command):
     async with clusterset() as agents:

@@ -11,6 +11,7 @@ from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import clusters_in_use, follow, on_api_servers, ready_in_files
 from tests.integration.modes.history import service_of
+from tests.support.slow_cases import slow_after_first, slow_except_every
 
 NAMES = "fjord", "west", "north"
 FAILOVER = "replicator.dev/failover"
@@ -60,9 +61,9 @@ async def test_the_files_of_mode_directory_follow_the_order_beside_local_servers
         assert ready_in_files(agents) == {"north"}
 
 
-@pytest.mark.parametrize("damage", ["appended", "overwritten"])
+@pytest.mark.parametrize("damage", slow_after_first(["appended", "overwritten"]))
 @pytest.mark.parametrize("state", ["kept", "lost"])
-@pytest.mark.parametrize("mode", ["directory", "mcs"])
+@pytest.mark.parametrize("mode", slow_after_first(["directory", "mcs"]))
 @in_virtual_time
 async def test_no_cluster_is_added_while_a_damaged_file_hides_the_list(
     tmp_path, capsys, mode, state, damage
@@ -137,13 +138,16 @@ async def test_a_recreated_import_gets_its_policy_back_before_any_endpoint(tmp_p
 
 @pytest.mark.parametrize(
     ("key", "value", "expected"),
-    [
-        ("replicator.dev/failvoer", "west", {"west"}),
-        ("replicator.dev/Failover", "west", {"west"}),
-        ("replicator.dev/failover-order", "west", {"west"}),
-        ("replicator.io/failover", "west", {"west"}),
-        ("replicator.dev/failover-note", "ask the payments team", {"west", "north"}),
-    ],
+    slow_except_every(
+        3,
+        [
+            ("replicator.dev/failvoer", "west", {"west"}),
+            ("replicator.dev/Failover", "west", {"west"}),
+            ("replicator.dev/failover-order", "west", {"west"}),
+            ("replicator.io/failover", "west", {"west"}),
+            ("replicator.dev/failover-note", "ask the payments team", {"west", "north"}),
+        ],
+    ),
 )
 @in_virtual_time
 async def test_a_near_miss_of_the_key_applies_and_warns(tmp_path, capsys, key, value, expected):
@@ -169,11 +173,13 @@ async def test_the_failover_annotation_of_other_software_means_nothing(tmp_path)
 
 @pytest.mark.parametrize(
     ("start", "text"),
-    [
-        pytest.param("first", "kind: Service\nmetadata: [\n", id="typo"),
-        pytest.param("upgrade", "replicas: 3\n", id="stray"),
-        pytest.param("upgrade", "", id="empty"),
-    ],
+    slow_after_first(
+        [
+            pytest.param("first", "kind: Service\nmetadata: [\n", id="typo"),
+            pytest.param("upgrade", "replicas: 3\n", id="stray"),
+            pytest.param("upgrade", "", id="empty"),
+        ]
+    ),
 )
 @in_virtual_time
 async def test_a_damaged_file_without_a_list_restricts_no_service(tmp_path, capsys, start, text):

@@ -34,6 +34,7 @@ async def restart_alone(agents, name):
     return agents[name].agent.replica.remotes["iad"].elements.root()
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_imports_go_on_while_the_journal_hangs_and_it_catches_up(tmp_path, capsys):
     async with AgentHarness(tmp_path, PAIR, capsys) as agents:

@@ -5,6 +5,7 @@ from collections import Counter
 from itertools import permutations
 from pathlib import Path
 
+import pytest
 import yaml
 
 from replicator.reports.diagnosis.findings import assess
@@ -27,6 +28,7 @@ def connect_through_hubs(world):
     return sites
 
 
+@pytest.mark.slow
 @on_clusters(4, clients=("c0", "c1"), relays=True)
 async def test_site_uses_only_hubs_and_an_offline_site_raises_only_the_listed_alerts(world):
     connect_through_hubs(world)
@@ -49,6 +51,7 @@ async def test_site_uses_only_hubs_and_an_offline_site_raises_only_the_listed_al
     assert world.goes_to("web") == {"c2"}
 
 
+@pytest.mark.slow
 @on_clusters(6, clients=("c0", "c3", "c4", "c5"), relays=True)
 async def test_nearest_spreads_the_sites_over_equally_near_hubs(world):
     sites = connect_through_hubs(world)

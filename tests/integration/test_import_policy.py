@@ -6,6 +6,7 @@ import pytest
 
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import clusters_in_use, follow, on_api_servers
+from tests.support.slow_cases import slow_after_first, slow_except_every
 
 FAILOVER = "replicator.dev/failover"
 AFFINITY = "replicator.dev/affinity"
@@ -68,14 +69,17 @@ def outside_source_namespaces(agents, policy):
 
 @pytest.mark.parametrize(
     "declare",
-    [
-        on_exported_service,
-        on_global_service,
-        on_service_export,
-        on_service_of_clients,
-        on_alias,
-        outside_source_namespaces,
-    ],
+    slow_except_every(
+        3,
+        [
+            on_exported_service,
+            on_global_service,
+            on_service_export,
+            on_service_of_clients,
+            on_alias,
+            outside_source_namespaces,
+        ],
+    ),
 )
 @in_virtual_time
 async def test_the_list_holds_from_the_first_slice_until_it_is_removed(tmp_path, capsys, declare):
@@ -254,10 +258,12 @@ async def has_lost_list(agents):
     return "annotation_lost" in findings and "still restricts" in findings
 
 
-@pytest.mark.parametrize("recreated", [False, True], ids=["deleted", "recreated"])
+@pytest.mark.parametrize("recreated", slow_after_first([False, True]), ids=["deleted", "recreated"])
 @pytest.mark.parametrize(
     "declare",
-    [on_service_of_clients, on_global_service, on_service_export, outside_source_namespaces],
+    slow_except_every(
+        2, [on_service_of_clients, on_global_service, on_service_export, outside_source_namespaces]
+    ),
 )
 @in_virtual_time
 async def test_the_list_outlives_its_object_and_the_leader_until_a_manifest_lifts_it(

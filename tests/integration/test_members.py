@@ -9,6 +9,7 @@ from testbed.virtual.virtual_loop import in_virtual_time
 from tests.install.guides import shell_blocks
 from tests.integration import database_fixtures
 from tests.integration.database_fixtures import said
+from tests.support.slow_cases import slow_after_first
 
 database = database_fixtures.database
 
@@ -43,7 +44,9 @@ async def test_a_drain_of_the_service_and_forget_say_that_names_go(database):
         assert f"shop/db in tundra {NAMES_GO}" in (await said(clusters, "forget tundra --yes"))[1]
 
 
-@pytest.mark.parametrize("services", [["db"], ["db", "web", "cart"]], ids=["pod", "region"])
+@pytest.mark.parametrize(
+    "services", slow_after_first([["db"], ["db", "web", "cart"]]), ids=["pod", "region"]
+)
 @in_virtual_time
 async def test_doctor_advises_a_second_service_for_dead_members_and_no_drain_of_the_cluster(
     database, services

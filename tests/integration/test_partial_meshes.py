@@ -14,7 +14,7 @@ from replicator.reports.diagnosis.reports import diagnosis_of, examine
 from testbed.virtual.object_store import clone
 from testbed.world.clusterset import HOME
 from tests.support.clustersets import on_clusters
-from tests.support.slow_cases import slow_after_first
+from tests.support.slow_cases import slow_after_first, slow_except_every
 
 REMOTE = {"c1": 2, "c2": 2, "c3": 2}
 JOINED = ("c1", "c2", "c3")
@@ -36,15 +36,18 @@ async def replace_leader(world):
 
 @pytest.mark.parametrize(
     ("policy", "expected"),
-    [
-        ({}, {"c2", "c3"}),
-        ({"failover": "nearest", "min-ready": "3"}, {"c2", "c3"}),
-        ({"min-ready": "4"}, {"c2", "c3"}),
-        ({"min-ready": "5"}, {"c1", "c2", "c3"}),
-        ({"failover": "*,c3"}, {"c2"}),
-        ({"failover": "c1,*"}, {"c1"}),
-        ({"affinity": "none"}, {"c2", "c3"}),
-    ],
+    slow_except_every(
+        3,
+        [
+            ({}, {"c2", "c3"}),
+            ({"failover": "nearest", "min-ready": "3"}, {"c2", "c3"}),
+            ({"min-ready": "4"}, {"c2", "c3"}),
+            ({"min-ready": "5"}, {"c1", "c2", "c3"}),
+            ({"failover": "*,c3"}, {"c2"}),
+            ({"failover": "c1,*"}, {"c1"}),
+            ({"affinity": "none"}, {"c2", "c3"}),
+        ],
+    ),
 )
 @on_clusters(4)
 async def test_failover_avoids_a_cluster_without_a_route_unless_the_policy_wants_it(
@@ -75,7 +78,9 @@ async def test_affinity_remote_leaves_a_cluster_that_has_never_answered(world):
     assert world.goes_to("web") == {"c2", "c3"}
 
 
-@pytest.mark.parametrize("reason", ["off", "excluded", "opted out", "all blocked"])
+@pytest.mark.parametrize(
+    "reason", slow_except_every(3, ["off", "excluded", "opted out", "all blocked"])
+)
 @on_clusters(4)
 async def test_failover_uses_every_cluster_if_probes_cannot_tell_them_apart(world, reason):
     world.unprobed |= {"c1", "c2", "c3"} if reason == "all blocked" else {"c1"}
@@ -120,6 +125,7 @@ async def test_new_leader_keeps_the_clusters_of_a_failover(world, unrouted):
     assert await replace_leader(world) == {frozenset(REMOTE).difference(unrouted)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", slow_after_first(["keep", "withdraw"]))
 @on_clusters(4, relays=True)
 async def test_cluster_that_joins_during_an_outage_avoids_the_dead_region(world, policy):
@@ -147,7 +153,7 @@ async def test_cluster_whose_agent_was_never_heard_stays_in_use_if_its_pods_answ
     assert world.goes_to("web") == {"c1"}
 
 
-@pytest.mark.parametrize("link", ["direct", "relayed"])
+@pytest.mark.parametrize("link", slow_after_first(["direct", "relayed"]))
 @on_clusters(4, relays=True)
 async def test_heard_agent_that_goes_silent_moves_no_traffic_where_probes_are_blocked(world, link):
     world.settings["stale"] = KEEP
@@ -162,7 +168,9 @@ async def test_heard_agent_that_goes_silent_moves_no_traffic_where_probes_are_bl
 
 
 @pytest.mark.parametrize(
-    "change", [partial(replace, heard=None), lambda _: Checkpoint()], ids=["older", "lost"]
+    "change",
+    slow_after_first([partial(replace, heard=None), lambda _: Checkpoint()]),
+    ids=["older", "lost"],
 )
 @on_clusters(4, relays=True)
 async def test_checkpoint_without_a_record_of_heard_agents_moves_no_traffic(

@@ -9,6 +9,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import clusters_in_use, follow, on_api_servers
+from tests.support.slow_cases import slow_after_first
 
 
 def entry_for(agents, cluster, kind):
@@ -34,7 +35,7 @@ async def refuse(agents, entry, journal):
     await agents.settle(40)
 
 
-@pytest.mark.parametrize("journal", ["kept", "lost"])
+@pytest.mark.parametrize("journal", slow_after_first(["kept", "lost"]))
 @pytest.mark.parametrize("kind", ["cluster", "key", "certificate"])
 @in_virtual_time
 async def test_a_refused_cluster_gets_no_traffic_even_as_a_last_resort(tmp_path, kind, journal):
@@ -59,7 +60,7 @@ async def test_a_cluster_returns_once_it_signs_with_a_new_key(tmp_path):
         assert clusters_in_use(agents) == {"west", "north"}
 
 
-@pytest.mark.parametrize("journal", ["kept", "lost"])
+@pytest.mark.parametrize("journal", slow_after_first(["kept", "lost"]))
 @pytest.mark.parametrize("north", ["running", "stopped"])
 @in_virtual_time
 async def test_refusing_a_key_after_its_renewal_moves_no_traffic(tmp_path, journal, north):

@@ -7,9 +7,12 @@ import pytest
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.world.kubernetes import KubeProxy
 from tests.integration.client_view import cluster_at, clusters_in_use, follow, on_api_servers
+from tests.support.slow_cases import slow_after_first
 
 
-@pytest.mark.parametrize("others", [[], ["web"]], ids=["alone", "beside a working service"])
+@pytest.mark.parametrize(
+    "others", slow_after_first([[], ["web"]]), ids=["alone", "beside a working service"]
+)
 @in_virtual_time
 async def test_clients_use_the_cluster_that_accepts_until_the_port_is_corrected(tmp_path, others):
     async with on_api_servers(tmp_path) as agents:

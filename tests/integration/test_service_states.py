@@ -19,6 +19,7 @@ from replicator.gossip.origins.decisions import (
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
 from tests.support.clustersets import declare_admin_port, on_clusters, states
+from tests.support.slow_cases import slow_after_first, slow_except_every
 from tests.support.work import own_calls
 
 
@@ -502,14 +503,17 @@ def deploy_refusing(world, pods, refusing, policy=None):
 
 @pytest.mark.parametrize(
     ("pods", "refusing", "operation"),
-    [
-        ({HOME: 2}, [HOME], lambda _: None),
-        ({"c1": 2}, ["c1"], lambda _: None),
-        ({HOME: 2, "c1": 2}, [HOME], lambda _: None),
-        ({HOME: 2, "c1": 2}, [HOME], lambda world: world.scale("c1", "cart", 0)),
-        ({HOME: 2, "c1": 2}, [HOME, "c1"], lambda world: make_unready(world, "c1", "cart")),
-        ({"c1": 2, "c2": 2}, ["c1", "c2"], lambda world: decide(world, DRAIN, DRAINED)),
-    ],
+    slow_except_every(
+        3,
+        [
+            ({HOME: 2}, [HOME], lambda _: None),
+            ({"c1": 2}, ["c1"], lambda _: None),
+            ({HOME: 2, "c1": 2}, [HOME], lambda _: None),
+            ({HOME: 2, "c1": 2}, [HOME], lambda world: world.scale("c1", "cart", 0)),
+            ({HOME: 2, "c1": 2}, [HOME, "c1"], lambda world: make_unready(world, "c1", "cart")),
+            ({"c1": 2, "c2": 2}, ["c1", "c2"], lambda world: decide(world, DRAIN, DRAINED)),
+        ],
+    ),
     ids=["local", "remote", "working backup", "deleted backup", "unready backup", "drain"],
 )
 @on_clusters(3)
@@ -523,11 +527,13 @@ async def test_pods_that_have_refused_every_probe_only_warn(world, pods, refusin
 
 @pytest.mark.parametrize(
     ("pods", "loss"),
-    [
-        ({HOME: 1}, lambda world: make_unready(world, HOME, "cart")),
-        ({"c1": 2}, lambda world: make_unready(world, "c1", "cart")),
-        ({"c1": 2}, lambda world: world.darken("c1")),
-    ],
+    slow_after_first(
+        [
+            ({HOME: 1}, lambda world: make_unready(world, HOME, "cart")),
+            ({"c1": 2}, lambda world: make_unready(world, "c1", "cart")),
+            ({"c1": 2}, lambda world: world.darken("c1")),
+        ]
+    ),
     ids=["unready local pods", "unready remote pods", "dark"],
 )
 @on_clusters(3)
@@ -551,7 +557,7 @@ async def test_a_drain_applies_although_the_backup_refuses_probes_and_then_pages
     assert await states(world) == {("unserved", "shop/cart"): 1}
 
 
-@pytest.mark.parametrize("first", [HOME, "c1"])
+@pytest.mark.parametrize("first", slow_after_first([HOME, "c1"]))
 @on_clusters(3)
 async def test_failover_from_deleted_pods_to_pods_that_refuse_keeps_paging(world, first):
     deploy_refusing(world, {first: 2, "c2": 2}, ["c2"], {"failover": "c1,c2"})
@@ -577,6 +583,7 @@ def set_target_port(world, cluster, number):
     world.scale(cluster, "cart", len(world.pods[cluster, "cart"]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cluster", [HOME, "c1"])
 @on_clusters(2)
 async def test_wrong_target_port_of_a_service_that_worked_pages_through_a_leader_change(
@@ -648,7 +655,7 @@ async def faulty_routes(world):
     return counted, sum(group["services"]["count"] for group in affected)
 
 
-@pytest.mark.parametrize("policy", ["keep", "withdraw"])
+@pytest.mark.parametrize("policy", slow_after_first(["keep", "withdraw"]))
 @on_clusters(2)
 async def test_import_without_its_namespace_counts_only_once_it_has_xds_clients(world, policy):
     world.settings = {"stale": {"policy": policy}}

@@ -15,6 +15,7 @@ from tests.integration.client_view import (
     on_api_servers,
     ready_in_files,
 )
+from tests.support.slow_cases import slow_after_first, slow_except_every
 
 NAMES = "fjord", "east", "west"
 GLOBAL = {"replicator.dev/global": "true"}
@@ -89,7 +90,7 @@ CASES = pytest.mark.parametrize(
     [
         {"basis": "annotation"},
         {"basis": "selector", "imported": True},
-        {"basis": "annotation", "port": 3306},
+        pytest.param({"basis": "annotation", "port": 3306}, marks=pytest.mark.slow),
     ],
     ids=["annotation", "selector and import", "not probed"],
 )
@@ -131,7 +132,7 @@ async def test_clients_follow_a_primary_that_moves_while_its_agent_is_down(tmp_p
         assert seen == [EAST, NOBODY, WEST]
 
 
-@pytest.mark.parametrize("imported", [False, True])
+@pytest.mark.parametrize("imported", slow_after_first([False, True]))
 @in_virtual_time
 async def test_a_replica_gets_no_writes_in_a_switchover_a_drain_or_an_outage(
     tmp_path, capsys, imported
@@ -179,6 +180,7 @@ async def test_the_new_writer_is_not_turned_on_while_the_old_one_cannot_be_turne
         assert seen == [EAST, NOBODY, WEST]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_readiness_alone_keeps_clients_from_an_old_primary(tmp_path):
     async with database(tmp_path, basis="readiness") as (db, seen):
@@ -284,7 +286,7 @@ async def test_the_writer_is_remembered_without_an_api_server(tmp_path, capsys, 
         assert ready_in_files(agents) == (NOBODY if target else WEST)
 
 
-@pytest.mark.parametrize("claim", ["false", "east"])
+@pytest.mark.parametrize("claim", slow_after_first(["false", "east"]))
 @in_virtual_time
 async def test_the_files_follow_a_change_of_the_local_annotation(tmp_path, claim):
     async with AgentHarness(tmp_path, NAMES[:2]) as agents:
@@ -342,6 +344,7 @@ async def test_clients_return_from_a_young_replica_once_the_writers_agent_is_hea
         assert db.in_use() == EAST
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_forgotten_writer_gives_way_to_the_only_other_primary(tmp_path):
     async with database(tmp_path, west="ready") as (db, _):
@@ -375,7 +378,9 @@ async def test_clients_reach_the_only_ready_pod_although_it_was_ready_at_first_s
 
 @pytest.mark.parametrize(
     ("basis", "event", "seconds"),
-    [("annotation", "restart", 45), ("annotation", "outage", 120), ("selector", "restart", 120)],
+    slow_after_first(
+        [("annotation", "restart", 45), ("annotation", "outage", 120), ("selector", "restart", 120)]
+    ),
 )
 @in_virtual_time
 async def test_a_ready_replica_gets_no_writes_unless_an_election_is_declared_and_seen(
@@ -392,11 +397,14 @@ async def test_a_ready_replica_gets_no_writes_unless_an_election_is_declared_and
 
 @pytest.mark.parametrize(
     ("pod_name", "expected"),
-    [
-        ("cart-7d9f8c6b5-x2x4q", EAST | WEST),
-        ("cart-7d9f8c6b5-24567", EAST | WEST),
-        ("cart-12", EAST),
-    ],
+    slow_except_every(
+        2,
+        [
+            ("cart-7d9f8c6b5-x2x4q", EAST | WEST),
+            ("cart-7d9f8c6b5-24567", EAST | WEST),
+            ("cart-12", EAST),
+        ],
+    ),
 )
 @in_virtual_time
 async def test_a_repaired_pod_is_used_at_once_unless_it_has_an_ordinal(
@@ -412,6 +420,7 @@ async def test_a_repaired_pod_is_used_at_once_unless_it_has_an_ordinal(
         assert clusters_in_use(agents, imported=True) == expected
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_clients_return_from_a_ready_replica_after_each_slow_restart(tmp_path):
     async with database(tmp_path, west="ready") as (db, seen):
@@ -423,6 +432,7 @@ async def test_clients_return_from_a_ready_replica_after_each_slow_restart(tmp_p
         assert without_gaps(seen) == [EAST, WEST, EAST, WEST, EAST]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_replica_that_was_unready_before_its_election_keeps_the_clients(tmp_path):
     async with database(tmp_path, west="ready") as (db, seen):
@@ -434,7 +444,7 @@ async def test_a_replica_that_was_unready_before_its_election_keeps_the_clients(
         assert without_gaps(seen) == [EAST, WEST]
 
 
-@pytest.mark.parametrize("change_at", [30, 80])
+@pytest.mark.parametrize("change_at", slow_after_first([30, 80]))
 @in_virtual_time
 async def test_clients_return_from_a_ready_replica_under_a_new_leader(tmp_path, change_at):
     async with database(tmp_path, west="ready") as (db, seen):

@@ -169,6 +169,7 @@ async def play(folder, monkeypatch, writes, steps):
             await check(agents, source.model)
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(writes=st.lists(WRITES, min_size=2, max_size=5), steps=STEPS)
 def test_the_peer_has_what_the_two_rules_give(tmp_path_factory, writes, steps):

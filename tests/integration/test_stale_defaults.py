@@ -10,6 +10,7 @@ from tests.integration.client_view import (
     on_api_servers,
     ready_in_files,
 )
+from tests.support.slow_cases import slow_after_first
 
 NAMES = "fjord", "west", "north"
 STALE = 65
@@ -94,7 +95,7 @@ async def test_a_stale_cluster_is_not_exchanged_for_one_that_loses_packets(tmp_p
         assert ready_in_files(agents) == {"west"}
 
 
-@pytest.mark.parametrize("fault", ["links", "agents"])
+@pytest.mark.parametrize("fault", slow_after_first(["links", "agents"]))
 @in_virtual_time
 async def test_no_capacity_is_lost_if_all_peers_go_silent_and_their_pods_answer(tmp_path, fault):
     async with AgentHarness(tmp_path, NAMES, probes=True) as agents:
@@ -113,7 +114,7 @@ async def test_no_capacity_is_lost_if_all_peers_go_silent_and_their_pods_answer(
         assert agents.file_versions("fjord") == before
 
 
-@pytest.mark.parametrize("policy", [{}, {"policy": "keep"}])
+@pytest.mark.parametrize("policy", slow_after_first([{}, {"policy": "keep"}]))
 @pytest.mark.parametrize("wait", [5, STALE], ids=["before it is stale", "afterwards"])
 @in_virtual_time
 async def test_a_sole_providers_address_is_dropped_once_another_pod_has_it(tmp_path, policy, wait):

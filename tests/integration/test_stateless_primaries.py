@@ -4,6 +4,7 @@ import pytest
 
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import clusters_in_use, on_api_servers
+from tests.support.slow_cases import slow_except_every
 
 NAMES = "fjord", "west"
 
@@ -21,14 +22,17 @@ def scale(agents, cluster, pods):
 
 @pytest.mark.parametrize(
     ("steps", "fails_over"),
-    [
-        pytest.param([(2, 2, 5), (1, 2, 5)], True, id="evicted one by one"),
-        pytest.param([(3, 1, 5), (2, 1, 5), (1, 1, 5)], True, id="beside one pod"),
-        pytest.param([(1, 2, 5)], True, id="more pods elsewhere"),
-        pytest.param([(1, 1, 5), (1, 2, 305)], True, id="scaled up"),
-        pytest.param([(1, 1, 5), (2, 1, 20), (1, 1, 5)], False, id="a local switchover"),
-        pytest.param([(2, 2, 5), (1, 1, 305)], False, id="one primary each again"),
-    ],
+    slow_except_every(
+        3,
+        [
+            pytest.param([(2, 2, 5), (1, 2, 5)], True, id="evicted one by one"),
+            pytest.param([(3, 1, 5), (2, 1, 5), (1, 1, 5)], True, id="beside one pod"),
+            pytest.param([(1, 2, 5)], True, id="more pods elsewhere"),
+            pytest.param([(1, 1, 5), (1, 2, 305)], True, id="scaled up"),
+            pytest.param([(1, 1, 5), (2, 1, 20), (1, 1, 5)], False, id="a local switchover"),
+            pytest.param([(2, 2, 5), (1, 1, 305)], False, id="one primary each again"),
+        ],
+    ),
 )
 @in_virtual_time
 async def test_losing_the_last_local_pod_fails_over_if_pods_are_interchangeable(

@@ -22,6 +22,7 @@ async def churn(agents: AgentHarness) -> None:
         await agents.clock.sleep(0.2)
 
 
+@pytest.mark.slow
 @pytest.mark.covers("P63")
 @in_virtual_time
 async def test_status_stays_converged_under_churn_and_names_a_frozen_peer(

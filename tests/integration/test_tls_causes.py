@@ -15,12 +15,16 @@ from tests.integration.balancers import (
 )
 from tests.integration.diagnoses import first_entries
 from tests.support import certificates
+from tests.support.slow_cases import slow_except_every
 
 PAIR = ("fjord", "mesa")
 
 
 @pytest.mark.parametrize(
-    "kind", ["other CA", "trusted CA", "agent's certificate", "TLS 1.2", "plain HTTP"]
+    "kind",
+    slow_except_every(
+        3, ["other CA", "trusted CA", "agent's certificate", "TLS 1.2", "plain HTTP"]
+    ),
 )
 async def test_balancers_before_all_peers_are_named_with_passthrough(mesh, kind):
     with ExitStack() as stack:

@@ -10,9 +10,10 @@ from clusters.names import derived_name
 from testbed.virtual.api_server_harness import ApiServerHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.world.kubernetes import KubeProxy
+from tests.support.slow_cases import slow_after_first
 
 KINDS = pytest.mark.parametrize(
-    "kinds", ["ServiceExport", "ServiceImport", "ServiceExport ServiceImport"]
+    "kinds", slow_after_first(["ServiceExport ServiceImport", "ServiceExport", "ServiceImport"])
 )
 FAULTS = pytest.mark.parametrize("fault", ["fails", "hangs"])
 
@@ -172,8 +173,8 @@ def ledger_backends(agents):
     return {address for address, _ in proxy.backends(name, "IPv4", "http")}
 
 
-@pytest.mark.parametrize("seconds", [8, 700])
-@pytest.mark.parametrize("has_global_service", [False, True])
+@pytest.mark.parametrize("seconds", slow_after_first([8, 700]))
+@pytest.mark.parametrize("has_global_service", slow_after_first([False, True]))
 @in_virtual_time
 async def test_dead_pods_of_an_import_stay_off_when_the_resource_is_served_again(
     folder, seconds, has_global_service

@@ -12,6 +12,7 @@ from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.object_store import clone
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import cart_in_mesa
+from tests.support.slow_cases import slow_after_first, slow_except_every
 
 THREE = ("fjord", "mesa", "tundra")
 DUAL = ["IPv4", "IPv6"]
@@ -125,7 +126,7 @@ MISTAKES = {
 }
 
 
-@pytest.mark.parametrize("mistake", MISTAKES.values(), ids=MISTAKES)
+@pytest.mark.parametrize("mistake", slow_except_every(3, MISTAKES.values()), ids=MISTAKES)
 @in_virtual_time
 async def test_a_mistake_in_a_service_is_named_and_its_step_repairs_it(folder, capsys, mistake):
     both = mistake.both or {}
@@ -143,7 +144,17 @@ async def test_a_mistake_in_a_service_is_named_and_its_step_repairs_it(folder, c
 
 @pytest.mark.parametrize(
     "name",
-    ["standby-not-annotated", "misspelled-list", "port-name", "one-port", "family", "node-local"],
+    slow_except_every(
+        3,
+        [
+            "standby-not-annotated",
+            "misspelled-list",
+            "port-name",
+            "one-port",
+            "family",
+            "node-local",
+        ],
+    ),
 )
 @in_virtual_time
 async def test_a_failover_that_cannot_work_is_one_warning_before_the_outage(folder, capsys, name):
@@ -192,7 +203,9 @@ SETTINGS = {
 }
 
 
-@pytest.mark.parametrize(("settings", "cause", "step"), SETTINGS.values(), ids=SETTINGS)
+@pytest.mark.parametrize(
+    ("settings", "cause", "step"), slow_except_every(2, SETTINGS.values()), ids=SETTINGS
+)
 @in_virtual_time
 async def test_a_setting_that_keeps_ready_pods_out_is_a_fault(
     folder, capsys, settings, cause, step
@@ -332,7 +345,7 @@ async def test_a_cluster_without_the_service_is_no_finding(folder, capsys):
         assert "fjord has neither a global Service nor" in explained.out.splitlines()[0]
 
 
-@pytest.mark.parametrize("fault", ["cut", "swapped"])
+@pytest.mark.parametrize("fault", slow_after_first(["cut", "swapped"]))
 @in_virtual_time
 async def test_a_service_behind_an_unheard_peer_is_shown_with_the_fault_of_the_link(
     folder, capsys, fault
@@ -391,8 +404,8 @@ async def test_a_fault_comes_before_unready_pods_and_those_before_an_idle_servic
         assert (subjects[:3], done.status) == (["cluster mesa", "shop/pay", "shop/idle"], 1)
 
 
-@pytest.mark.parametrize("stale_policy", ["keep", "withdraw"])
-@pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
+@pytest.mark.parametrize("stale_policy", slow_after_first(["keep", "withdraw"]))
+@pytest.mark.parametrize("restarts", slow_after_first([False, True]), ids=["running", "restarted"])
 @in_virtual_time
 async def test_idle_services_share_one_entry_and_are_no_victims_of_a_dead_region(
     folder, capsys, stale_policy, restarts

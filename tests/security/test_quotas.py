@@ -131,6 +131,7 @@ def test_namespace_full_of_tombstones_leaves_room_for_others() -> None:
     assert writer.own.left_out == set()
 
 
+@pytest.mark.slow
 @pytest.mark.covers("P57")
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.tuples(st.lists(services, max_size=8), st.floats(0, 1)), min_size=1, max_size=8))

@@ -19,6 +19,7 @@ from replicator.reports.views.health import readable
 from testbed.virtual.virtual_loop import VirtualClock, VirtualLoop, in_virtual_time
 from tests.support.backend_harness import running_backend
 from tests.support.routing import FakeRemoteView, planner_of, writer_of
+from tests.support.slow_cases import slow_after_first
 
 WRITE_SECONDS = 0.1
 """Seconds until an API server answers a write."""
@@ -106,7 +107,7 @@ async def test_thousands_of_missing_namespace_problems_do_not_hide_a_refused_wri
 
 
 @pytest.mark.covers("P58", "T5")
-@pytest.mark.parametrize("many", [40, 400])
+@pytest.mark.parametrize("many", slow_after_first([40, 400]))
 @pytest.mark.parametrize("planning", [0.0003, 0.005])
 def test_mass_churn_in_one_cluster_does_not_delay_writes_for_another(
     many: int, planning: float

@@ -1,17 +1,25 @@
-"""Leaves the repetitions of a long test to the release check."""
+"""Leaves most cases of a costly test to the release check.
+
+A case is one value, a plain tuple of values or a ``pytest.param``. A named tuple is one value.
+"""
 
 import pytest
+
+_PARAM = type(pytest.param())
 
 
 def slow_after_first(cases):
     """Return parameters for ``parametrize``, of which only the first runs in CI."""
-    first, *others = (case if isinstance(case, tuple) else (case,) for case in cases)
-    return [pytest.param(*first), *(pytest.param(*case, marks=pytest.mark.slow) for case in others)]
+    return [_marked(case, is_slow=number > 0) for number, case in enumerate(cases)]
 
 
 def slow_except_every(step, cases):
     """Return parameters for ``parametrize``, of which one in ``step`` runs in CI."""
-    return [
-        pytest.param(case, marks=pytest.mark.slow if number % step else ())
-        for number, case in enumerate(cases)
-    ]
+    return [_marked(case, is_slow=number % step > 0) for number, case in enumerate(cases)]
+
+
+def _marked(case, *, is_slow):
+    if not isinstance(case, _PARAM):
+        case = pytest.param(*case) if type(case) is tuple else pytest.param(case)
+    marks = [*case.marks, pytest.mark.slow] if is_slow else case.marks
+    return pytest.param(*case.values, id=case.id, marks=marks)

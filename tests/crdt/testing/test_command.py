@@ -12,6 +12,7 @@ import pytest
 
 from crdt.testing import command
 from crdt.testing.command import main
+from tests.support.slow_cases import slow_except_every
 
 pytestmark = pytest.mark.extended
 
@@ -123,7 +124,10 @@ def test_a_wrong_reply_to_a_queued_request_names_that_request(request_name, caps
 
 
 @pytest.mark.parametrize(
-    "fault", ["error in merge", "error in copy", "exit in merge", "always exit in merge"]
+    "fault",
+    slow_except_every(
+        2, ["error in merge", "error in copy", "exit in merge", "always exit in merge"]
+    ),
 )
 def test_queued_requests_give_the_same_report_as_single_ones(fault, capsys, monkeypatch):
     arguments = ["--budget", "3", "--", *ADAPTER, fault, '{"commands": ["copy", "merge"]}']

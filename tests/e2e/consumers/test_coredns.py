@@ -30,6 +30,7 @@ async def test_a_statefulset_hostname_never_resolves_to_a_remote_pod(
     await resolves(f"member-0.{name}")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("fallback")
 async def test_fallback_endpoints_change_no_dns_answer(fjord, mesa, name):
     headless = f"{name}-headless"

@@ -73,6 +73,7 @@ async def writes(address):
         return False
 
 
+@pytest.mark.slow
 async def test_a_member_that_is_replaced_in_a_drained_cluster_rejoins_and_keeps_the_quorum(
     programs, fjord, mesa, tmp_path
 ):

@@ -101,6 +101,7 @@ async def health_check(*, passes):
     await eventually(lambda: answers(f"{URL}/ready", "health.shop.example"), is_settled)
 
 
+@pytest.mark.slow
 async def test_the_examples_routes_follow_a_failover_and_a_drain(fjord, mesa, name, apply_example):
     health = {"replicator.dev/health-service": f"{name}-health"}
     only = f"--service={NAMESPACE}/{name}"

@@ -32,6 +32,7 @@ async def test_import_slices_are_named_after_the_derived_service(shared_mesh, fj
     assert all(one.startswith(derived) for one in names(await fjord.routes(derived, "10.40.0.1")))
 
 
+@pytest.mark.slow
 async def test_an_import_gets_an_ip_and_endpoints_with_crds_that_serve_only_v1alpha1(
     shared_mesh, fjord, mesa, name, crds
 ):
@@ -80,6 +81,7 @@ async def test_a_remote_address_is_not_used_while_a_local_pod_has_the_same_addre
     await fjord.routes(name, "10.244.0.5", "10.244.0.6")
 
 
+@pytest.mark.slow
 async def test_reserved_addresses_are_rejected_and_reported_until_networks_lists_them(
     fjord, mesa, name
 ):
@@ -140,6 +142,7 @@ async def test_addresses_left_by_a_removed_selector_are_reported(fjord, mesa, na
     await fjord.routes(name, "10.20.0.1", "10.40.0.1")
 
 
+@pytest.mark.slow
 async def test_an_evacuation_warns_about_slices_left_by_a_removed_selector(fjord, mesa, name):
     await fjord.deploy(name, "10.20.0.1")
     await mesa.deploy(name, "10.40.0.1")

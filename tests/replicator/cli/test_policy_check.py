@@ -13,6 +13,7 @@ from testbed.policy_objects import block, namespace, pod, policy, to_namespace
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import cart_in_mesa
+from tests.support.slow_cases import slow_after_first
 
 KINDS = {"endpointslices": "EndpointSlice", "services": "Service"}
 NAMED = "NetworkPolicy front/out lets 1 pod (front/web-0) reach shop/cart"
@@ -260,7 +261,7 @@ async def test_cilium_policies_are_named_if_they_restrict_egress(
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("fails", ["from the start", "later"])
+@pytest.mark.parametrize("fails", slow_after_first(["from the start", "later"]))
 @in_virtual_time
 async def test_an_ingress_rule_for_remote_pods_ends_the_warning_only_once_their_probes_pass(
     folder, capsys, monkeypatch, fails

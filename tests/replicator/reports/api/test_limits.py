@@ -27,7 +27,7 @@ async def crowd():
         yield session
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_watches_cannot_lock_out_commands(operator, crowd):
     base = f"http://{operator.address}"
     async with AsyncExitStack() as stack:
