@@ -69,6 +69,7 @@ def test_state_and_public_surface_survive_an_upgrade(
     assert not missing, "\n".join(sorted(missing))
 
 
+@pytest.mark.slow
 def test_unsigned_decisions_stay_local_until_they_are_signed(restored, tmp_path, capsys):
     with restored("152549c", tmp_path) as agents:
         written = agents.written("west")

@@ -95,6 +95,7 @@ async def test_a_service_export_is_published_per_node_for_tcp_udp_ipv4_and_ipv6(
     await hub.no_companion(name)
 
 
+@pytest.mark.slow
 async def test_the_companion_of_a_service_with_a_backend_uses_the_backends_selector(
     hub, edge, name
 ):
@@ -149,6 +150,7 @@ async def test_a_selector_switch_beside_a_refused_port_keeps_the_old_node_forwar
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "port",
     [{"port": 80, "targetPort": 8080}, HTTP | {"protocol": "UDP"}],
@@ -193,6 +195,7 @@ async def test_a_companion_keeps_its_node_ports_through_edits_tampering_and_dele
     await edge.imports(name, {N1: "rs"}, {"http": ports["http"]})
 
 
+@pytest.mark.slow
 async def test_a_service_that_is_recreated_while_a_peer_has_no_agent_keeps_its_node_ports(
     hub, edge, name
 ):
@@ -206,6 +209,7 @@ async def test_a_service_that_is_recreated_while_a_peer_has_no_agent_keeps_its_n
     assert node_ports(await hub.companion(name)) == ports
 
 
+@pytest.mark.slow
 async def test_a_companion_takes_its_services_new_ip_families_and_keeps_its_node_ports(hub, name):
     await hub.deploy(name)
     ports = node_ports(await hub.companion(name))
@@ -228,6 +232,7 @@ async def test_a_foreign_service_with_the_companions_name_is_left_alone(hub, edg
     await edge.imports(name, {N1: "rs"})
 
 
+@pytest.mark.slow
 async def test_a_refused_companion_gives_an_event_and_never_pod_addresses(hub, edge, name):
     quota = {"metadata": {"name": name}, "spec": {"hard": {"services.nodeports": "0"}}}
     await hub.api.create(QUOTAS, quota)
@@ -245,6 +250,7 @@ async def test_a_refused_companion_gives_an_event_and_never_pod_addresses(hub, e
     assert all(state.keys() <= {N1} for state in seen)
 
 
+@pytest.mark.slow
 async def test_a_public_node_keeps_existing_companions_and_blocks_new_ones(hub, edge, name):
     before = await offer(hub, edge, name)
     await hub.api.create(NODES, {"metadata": {"name": "public"}})
@@ -260,6 +266,7 @@ async def test_a_public_node_keeps_existing_companions_and_blocks_new_ones(hub, 
     await hub.companion(f"{name}-2")
 
 
+@pytest.mark.slow
 async def test_a_nodes_address_annotation_replaces_its_exported_address(hub, edge, name):
     async def annotate(value):
         metadata = {"annotations": {"replicator.dev/address": value}}
@@ -277,6 +284,7 @@ async def test_a_nodes_address_annotation_replaces_its_exported_address(hub, edg
     await edge.imports(name, {N1: "rs"})
 
 
+@pytest.mark.slow
 async def test_a_headless_service_is_not_exported_through_node_ports_and_gets_an_event(
     hub, edge, name
 ):

@@ -111,7 +111,8 @@ def previous_chart(tmp_path):
     return tmp_path / "deploy" / "chart"
 
 
-@pytest.mark.parametrize("release", [pytest.param(3, marks=slow), 4], indirect=True)
+@slow
+@pytest.mark.parametrize("release", [3, 4], indirect=True)
 async def test_a_reinstall_after_a_failed_upgrade_keeps_routes_until_a_plain_uninstall(release):
     await release.deploy("install")
     await release.deploy("upgrade", REFUSED, status=1)

@@ -84,6 +84,7 @@ async def test_an_idle_system_writes_nothing(mcs: MulticlusterMesh, name: str) -
         assert len(written) <= len(mcs.others(cluster))
 
 
+@pytest.mark.slow
 async def test_exporting_changing_and_unexporting_a_service_make_only_the_necessary_writes(
     mcs: MulticlusterMesh, name: str
 ) -> None:

@@ -67,6 +67,7 @@ async def test_a_killed_importer_catches_up_after_its_restart(mesh: Mesh, name: 
     assert [await mesh.slices(cluster, gone) for cluster in mesh.planes] == [[], [], []]
 
 
+@pytest.mark.slow
 async def test_a_killed_exporter_publishes_missed_changes_after_its_restart(
     mesh: Mesh, name: str
 ) -> None:

@@ -33,7 +33,9 @@ from tests.support.slow_cases import slow_after_first, slow_except_every
 from tests.support.volumes import Volumes
 
 LONG_AGO = (1e9, 1e9)
-RESTARTS = pytest.mark.parametrize("when", ["stopped", "upgraded", "stopped without journal"])
+RESTARTS = pytest.mark.parametrize(
+    "when", slow_except_every(2, ["stopped", "upgraded", "stopped without journal"])
+)
 
 
 @pytest.fixture
@@ -181,7 +183,7 @@ async def test_an_outdated_journal_does_not_stand_in_for_an_invalid_file(agents,
     await stays(agents, ONE, THREE)
 
 
-@pytest.mark.parametrize("when", ["running", "stopped", "upgraded"])
+@pytest.mark.parametrize("when", slow_after_first(["running", "stopped", "upgraded"]))
 async def test_an_unmounted_subdirectory_stays_published_until_it_is_removed(
     agents, source, volumes, when
 ):
@@ -220,7 +222,8 @@ async def test_an_unreadable_subdirectory_keeps_addresses_unless_it_is_lost_and_
 
 
 @pytest.mark.parametrize(
-    ("is_read_only", "when"), [(True, "running"), (False, "running"), (False, "stopped")]
+    ("is_read_only", "when"),
+    slow_after_first([(True, "running"), (False, "running"), (False, "stopped")]),
 )
 @pytest.mark.parametrize("deleted", ["cart.yaml", "team/cart.yaml", "team"])
 async def test_deleting_the_last_file_empties_the_cluster(
@@ -351,7 +354,7 @@ async def test_without_a_journal_an_edit_waits_for_a_damaged_file(agents, source
     assert "publishes no changes" not in (await doctor(agents))[1]
 
 
-@pytest.mark.parametrize("has_stray", [False, True])
+@pytest.mark.parametrize("has_stray", slow_after_first([False, True]))
 async def test_loading_a_remounted_source_is_not_an_edit(
     agents, source, volumes, monkeypatch, has_stray
 ):

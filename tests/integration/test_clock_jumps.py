@@ -103,7 +103,7 @@ async def test_a_clock_that_goes_back_before_the_certificate_lifts_no_decision(a
     assert in_force(agents) == SETTINGS
 
 
-@pytest.mark.parametrize("restart", ["none", "journal"])
+@pytest.mark.parametrize("restart", slow_after_first(["none", "journal"]))
 @pytest.mark.parametrize("is_ahead_meanwhile", [False, True])
 async def test_a_drain_that_has_run_its_time_stays_ended_when_the_clock_goes_back(
     agents, restart, is_ahead_meanwhile

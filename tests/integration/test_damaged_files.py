@@ -73,7 +73,7 @@ async def test_an_intact_file_wins_over_a_damaged_one(agents, source, when, dama
     await becomes(agents)
 
 
-@pytest.mark.parametrize("damage", DAMAGES)
+@pytest.mark.parametrize("damage", slow_after_first(DAMAGES))
 async def test_a_damaged_file_keeps_no_address_of_another_service(agents, source, damage):
     def damage_pay_and_move_cart():
         DAMAGES[damage](source / "pay.yaml")

@@ -51,7 +51,9 @@ async def said(agents, *command):
 # Pods that never answered
 
 
-@pytest.mark.parametrize("others", [[], ["web"]], ids=["alone", "beside a working service"])
+@pytest.mark.parametrize(
+    "others", slow_after_first([[], ["web"]]), ids=["alone", "beside a working service"]
+)
 @in_virtual_time
 async def test_clients_leave_pods_behind_a_default_deny_policy_until_it_is_fixed(
     tmp_path, capsys, others
@@ -118,7 +120,7 @@ async def test_an_unprobed_service_does_not_fail_over_to_an_unrouted_cluster(tmp
         assert clusters_in_use(agents) == NORTH
 
 
-@pytest.mark.parametrize("rest", ["one pod", "drained", "below min-ready"])
+@pytest.mark.parametrize("rest", slow_after_first(["one pod", "drained", "below min-ready"]))
 @in_virtual_time
 async def test_a_policy_that_rejects_only_the_agent_overrides_neither_capacity_nor_a_drain(
     tmp_path, capsys, rest

@@ -8,6 +8,7 @@ from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import as_operator
 from tests.integration.database_fixtures import deploy_database
 from tests.integration.drain_fixtures import with_backend, with_selector
+from tests.support.slow_cases import slow_except_every
 
 pytestmark = pytest.mark.extended
 
@@ -30,15 +31,18 @@ def with_members(agents):
 
 @pytest.mark.parametrize(
     ("deploy", "options", "is_partial"),
-    [
-        (with_selector, [], True),
-        (with_selector, ["--service", "shop/cart"], True),
-        (with_selector, ["--service", "shop/web"], False),
-        (with_backend, [], False),
-        (without_other_pods, [], True),
-        (with_a_slice_of_another_controller, [], True),
-        (with_members, [], False),
-    ],
+    slow_except_every(
+        3,
+        [
+            (with_selector, [], True),
+            (with_selector, ["--service", "shop/cart"], True),
+            (with_selector, ["--service", "shop/web"], False),
+            (with_backend, [], False),
+            (without_other_pods, [], True),
+            (with_a_slice_of_another_controller, [], True),
+            (with_members, [], False),
+        ],
+    ),
 )
 @in_virtual_time
 async def test_doctor_names_the_clients_that_an_evacuation_has_left(

@@ -32,7 +32,9 @@ async def discovered(agents):
     return {agents.clusters.pods[address].cluster for address in targets}
 
 
-@pytest.mark.parametrize("marks", [{"global": "true"}, {}], ids=["global", "not global"])
+@pytest.mark.parametrize(
+    "marks", slow_after_first([{"global": "true"}, {}]), ids=["global", "not global"]
+)
 @in_virtual_time
 async def test_the_files_of_mode_directory_follow_the_list(tmp_path, capsys, marks):
     async with AgentHarness(tmp_path, NAMES, capsys) as agents:
@@ -110,7 +112,7 @@ def import_annotations(agents):
     return agents.stores["fjord"].get("ServiceImport", "shop", "cart")["metadata"]["annotations"]
 
 
-@pytest.mark.parametrize("leader", ["same", "next"])
+@pytest.mark.parametrize("leader", slow_after_first(["same", "next"]))
 @in_virtual_time
 async def test_a_recreated_import_gets_its_policy_back_before_any_endpoint(tmp_path, leader):
     async with on_api_servers(tmp_path) as agents:

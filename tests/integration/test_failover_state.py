@@ -18,6 +18,7 @@ from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.probe_dialer import ProbeDialer
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.memory_config_map import MemoryConfigMap
+from tests.support.slow_cases import slow_after_first
 
 MESA, OWNER = "mesa-a", "prod/mesa"
 OUTAGE = ClusterError("etcd timed out")
@@ -109,7 +110,7 @@ async def test_decisions_survive_the_loss_of_all_agents(
         ) == before
 
 
-@pytest.mark.parametrize("write_error", [None, OUTAGE])
+@pytest.mark.parametrize("write_error", slow_after_first([None, OUTAGE]))
 @in_virtual_time
 async def test_failover_survives_the_loss_of_all_agents_and_then_recovers(
     harness, tmp_path, write_error

@@ -5,6 +5,7 @@ import pytest
 from testbed.virtual.api_server_harness import ApiServerHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.world.kubernetes import KubeProxy
+from tests.support.slow_cases import slow_after_first
 
 EXPORTED = [f"mcs{number}" for number in range(6)]
 THEIR_CONDITIONS = [{"type": "Valid", "status": "True", "reason": "Theirs", "message": "theirs"}]
@@ -40,7 +41,7 @@ def paging_series(agents):
     return [line for line in lines if line.startswith(names) and not line.endswith(" 0.0")]
 
 
-@pytest.mark.parametrize("target", TARGETS)
+@pytest.mark.parametrize("target", slow_after_first(TARGETS))
 @in_virtual_time
 async def test_global_services_keep_failing_over_beside_foreign_imports(folder, capsys, target):
     async with ApiServerHarness(folder, ("fjord", "mesa"), capsys) as agents:

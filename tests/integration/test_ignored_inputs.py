@@ -10,6 +10,7 @@ from clusters.model import ServiceKey
 from replicator.gossip.protocol.revocation import fingerprint
 from replicator.reports.diagnosis.findings import assess, exit_status
 from testbed.virtual.agent_harness import manifest
+from tests.support.slow_cases import slow_after_first
 
 PODS = ["100.64.3.1", "198.19.3.1", "240.10.3.1"]
 
@@ -36,7 +37,7 @@ async def test_reserved_pod_ranges_are_imported_only_where_networks_lists_them(a
     assert "not export" not in findings(agents, "mesa")
 
 
-@pytest.mark.parametrize("form", ["key", "certificate", "short certificate"])
+@pytest.mark.parametrize("form", slow_after_first(["key", "certificate", "short certificate"]))
 async def test_a_key_can_be_revoked_by_its_key_id_or_its_certificate_fingerprint(agents, form):
     agents.export("mesa", "10.1.0.1")
     await agents.start_all()

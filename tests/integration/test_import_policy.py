@@ -149,7 +149,7 @@ async def test_a_service_of_clients_can_declare_a_single_writer(tmp_path):
         assert imported(agents) == {"north"}
 
 
-@pytest.mark.parametrize("declare", [on_service_of_clients, on_service_export])
+@pytest.mark.parametrize("declare", slow_after_first([on_service_of_clients, on_service_export]))
 @in_virtual_time
 async def test_an_import_is_not_probed_if_its_service_opts_out(tmp_path, declare):
     async with on_api_servers(tmp_path) as agents:
@@ -195,11 +195,13 @@ async def test_a_backend_on_a_service_that_is_not_global_warns(tmp_path, capsys)
 
 @pytest.mark.parametrize(
     ("kind", "annotations"),
-    [
-        ("ClusterSetIP", {}),
-        ("Headless", ONLY_WEST),
-        ("Headless", {"meta.helm.sh/release-name": "a"}),
-    ],
+    slow_after_first(
+        [
+            ("ClusterSetIP", {}),
+            ("Headless", ONLY_WEST),
+            ("Headless", {"meta.helm.sh/release-name": "a"}),
+        ]
+    ),
 )
 @in_virtual_time
 async def test_an_import_from_a_manifest_fails_doctor_until_its_advice_is_followed(

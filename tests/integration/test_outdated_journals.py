@@ -9,6 +9,7 @@ from clusters.kubernetes.cluster import KubernetesCluster
 from replicator.gossip.origins.elements import place_of
 from testbed.virtual.api_server_harness import ApiServerHarness
 from testbed.virtual.virtual_loop import in_virtual_time
+from tests.support.slow_cases import slow_after_first
 
 OLD, NEW = "10.1.7.7", "10.1.8.8"
 
@@ -60,7 +61,7 @@ def delay_lists(monkeypatch, seconds):
     monkeypatch.setattr(KubernetesCluster, "run", delayed)
 
 
-@pytest.mark.parametrize("has_other_change", [False, True])
+@pytest.mark.parametrize("has_other_change", slow_after_first([False, True]))
 @in_virtual_time
 async def test_peers_keep_the_current_pod_while_exports_cannot_be_listed(folder, has_other_change):
     async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:

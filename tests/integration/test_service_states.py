@@ -373,7 +373,7 @@ async def states_after_deleting(world, cluster):
     return first
 
 
-@pytest.mark.parametrize("affinity", ["local", "remote"])
+@pytest.mark.parametrize("affinity", slow_after_first(["local", "remote"]))
 @pytest.mark.parametrize("unused", ["port", "family"])
 @on_clusters(2)
 async def test_gap_from_before_the_preferred_pods_were_deleted_does_not_page(

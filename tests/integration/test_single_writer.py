@@ -356,7 +356,7 @@ async def test_a_forgotten_writer_gives_way_to_the_only_other_primary(tmp_path):
         assert db.in_use() == WEST
 
 
-@pytest.mark.parametrize("new_leader", [False, True])
+@pytest.mark.parametrize("new_leader", slow_after_first([False, True]))
 @in_virtual_time
 async def test_clients_reach_the_only_ready_pod_although_it_was_ready_at_first_sight(
     tmp_path, new_leader

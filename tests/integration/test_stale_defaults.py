@@ -51,7 +51,7 @@ async def test_an_explicit_keep_stays(tmp_path):
         assert clusters_in_use(agents) == {"west", "north"}
 
 
-@pytest.mark.parametrize("backup", ["none", "drained", "never answered"])
+@pytest.mark.parametrize("backup", slow_after_first(["none", "drained", "never answered"]))
 @in_virtual_time
 async def test_a_stale_cluster_stays_in_use_without_a_working_backup(tmp_path, capsys, backup):
     async with on_api_servers(tmp_path, capsys) as agents:

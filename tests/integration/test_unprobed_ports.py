@@ -6,6 +6,7 @@ from replicator.failover.probing.result import Result
 from testbed.virtual.modelled_clusters import GLOBAL, LISTENING
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import clusters_in_use, on_api_servers
+from tests.support.slow_cases import slow_after_first
 
 STALE = 70
 IMPORTED = {"annotations": {}, "export": True}
@@ -74,7 +75,7 @@ async def test_a_failover_list_moves_on_from_a_dead_region_that_always_blocked_p
         assert clusters_in_use(agents) == {"north"}
 
 
-@pytest.mark.parametrize("kind", ["DNS", "MySQL and metrics"])
+@pytest.mark.parametrize("kind", slow_after_first(["DNS", "MySQL and metrics"]))
 @pytest.mark.parametrize(("refuses", "expected"), [(True, set()), (False, {"west"})])
 @in_virtual_time
 async def test_clients_leave_a_silent_cluster_only_if_its_host_refuses(

@@ -267,7 +267,7 @@ async def test_a_missing_backend_is_named(folder, capsys):
         await check_repaired(agents)
 
 
-@pytest.mark.parametrize("rejected", ["slices", "Service"])
+@pytest.mark.parametrize("rejected", slow_after_first(["slices", "Service"]))
 @in_virtual_time
 async def test_rejected_writes_are_named_only_for_the_service_that_needs_them(
     folder, capsys, rejected

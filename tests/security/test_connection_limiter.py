@@ -21,6 +21,7 @@ from replicator.reports.api.listeners import HealthServer
 from replicator.reports.api.server import OperatorServer
 from tests.support.certificates import authority, now
 from tests.support.fake_views import FakeViews
+from tests.support.slow_cases import slow_after_first
 from tests.support.transports import TlsTransport, echo, live_tls, loopback_listener, url_of
 
 IDLE_CONNECTIONS = 2000
@@ -87,7 +88,7 @@ async def test_peer_connects_despite_thousands_of_idle_connections(
 
 
 @pytest.mark.covers("P61", "T9")
-@pytest.mark.parametrize("name", HTTP)
+@pytest.mark.parametrize("name", slow_after_first(HTTP))
 async def test_http_listeners_respond_despite_thousands_of_idle_connections(
     stack: AsyncExitStack, name: str
 ) -> None:

@@ -127,6 +127,7 @@ async def test_the_examples_routes_follow_a_failover_and_a_drain(fjord, mesa, na
     await health_check(passes=False)
 
 
+@pytest.mark.slow
 async def test_an_ipv4_service_loses_no_request_to_the_unrouted_ipv6_addresses_of_a_peer(
     fjord, mesa, name, apply_example
 ):

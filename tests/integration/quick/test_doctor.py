@@ -9,6 +9,7 @@ from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import faults
 from tests.integration.faults import Fault
+from tests.support.slow_cases import slow_except_every
 
 NAMES = ("fjord-a", "mesa-a")
 EXPECTED_FINDINGS: dict[Fault, str] = {
@@ -32,7 +33,7 @@ def findings(agents: AgentHarness) -> str:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("fault", EXPECTED_FINDINGS)
+@pytest.mark.parametrize("fault", slow_except_every(3, EXPECTED_FINDINGS))
 @in_virtual_time
 async def test_doctor_reports_the_expected_finding_for_each_injected_fault(
     tmp_path: Path, fault: Fault

@@ -9,6 +9,7 @@ import pytest
 
 from tests.replicator.cli.command import run
 from tests.support.fake_views import FakeViews, ServedViews
+from tests.support.slow_cases import slow_except_every
 
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[3])}
 
@@ -39,17 +40,20 @@ def test_shell_completion_offers_no_cluster_without_an_agent(tmp_path: Path) -> 
 @pytest.mark.extended
 @pytest.mark.parametrize(
     "words",
-    [
-        "plan",
-        "plan --existing",
-        "plan --config",
-        "diff first",
-        "drain west --operator",
-        "snapshot export -f",
-        "snapshot show",
-        "snapshot verify --trust-bundle",
-        "chaos",
-    ],
+    slow_except_every(
+        3,
+        [
+            "plan",
+            "plan --existing",
+            "plan --config",
+            "diff first",
+            "drain west --operator",
+            "snapshot export -f",
+            "snapshot show",
+            "snapshot verify --trust-bundle",
+            "chaos",
+        ],
+    ),
 )
 def test_shell_completion_offers_files_for_every_path(words: str) -> None:
     assert completed("bash", f"replicator {words} me", "").strip() == "file,me"

@@ -88,7 +88,7 @@ def folder(tmp_path_factory):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("words", COMMANDS.values(), ids=COMMANDS)
+@pytest.mark.parametrize("words", slow_after_first(COMMANDS.values()), ids=COMMANDS)
 @in_virtual_time
 async def test_a_command_warns_until_its_rule_is_added(folder, capsys, monkeypatch, words):
     async with cart_in_mesa(folder, capsys, THREE) as agents:
@@ -108,7 +108,7 @@ async def test_a_command_warns_until_its_rule_is_added(folder, capsys, monkeypat
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("words", COMMANDS.values(), ids=COMMANDS)
+@pytest.mark.parametrize("words", slow_after_first(COMMANDS.values()), ids=COMMANDS)
 @in_virtual_time
 async def test_a_command_says_when_it_cannot_read_the_policies(folder, capsys, monkeypatch, words):
     async with cart_in_mesa(folder, capsys, THREE) as agents:
@@ -197,7 +197,7 @@ async def test_doctor_prints_no_egress_rule_if_the_aws_cni_enforces_it(folder, c
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("words", COMMANDS.values(), ids=COMMANDS)
+@pytest.mark.parametrize("words", slow_after_first(COMMANDS.values()), ids=COMMANDS)
 @in_virtual_time
 async def test_a_command_names_the_policy_kinds_that_it_did_not_read(
     folder, capsys, monkeypatch, words
@@ -228,7 +228,7 @@ def cilium_policy(name, **spec):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("command", ["doctor", "explain"])
+@pytest.mark.parametrize("command", slow_after_first(["doctor", "explain"]))
 @in_virtual_time
 async def test_cilium_policies_are_named_if_they_restrict_egress(
     folder, capsys, monkeypatch, command

@@ -18,6 +18,7 @@ from replicator.gossip.protocol.signatures import Span
 from tests.replicator.gossip.replication.meshes import started
 from tests.support.decisions import decision, submit_decision
 from tests.support.replica_mesh import settle
+from tests.support.slow_cases import slow_after_first
 
 MESA, CART = Subject("mesa"), Subject("mesa", "shop", "cart")
 
@@ -49,7 +50,8 @@ def settings_after_return(mesh):
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    ("old", "subject"), [((WEIGHT, 10), MESA), ((WEIGHT, 10), CART), ((DRAIN, DRAINED), MESA)]
+    ("old", "subject"),
+    slow_after_first([((WEIGHT, 10), MESA), ((WEIGHT, 10), CART), ((DRAIN, DRAINED), MESA)]),
 )
 def test_a_drain_reaches_all_clusters_although_previews_fill_the_table(mesh, old, subject):
     learn(mesh["fjord"], previews(DECISION_LIMIT, *old))
