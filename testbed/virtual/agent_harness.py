@@ -537,12 +537,14 @@ class AgentHarness:
         """Run a blocking client that waits for the agents to make progress, such as the CLI."""
         return await _virtual_loop().run_client(client, *arguments)
 
+    async def run_cli(self, capsys: Any, *words: object) -> commands.CommandResult:
+        """Run ``replicator WORDS`` as given."""
+        with capture_logs():  # The agents would log to the command's standard output.
+            return await self.run_client(commands.run, capsys, *words)
+
     async def command(self, *words: str, at: str = "fjord") -> commands.CommandResult:
         """Run ``replicator WORDS`` against an agent."""
-        with capture_logs():  # The agents would log to the command's standard output.
-            return await self.run_client(
-                commands.run, self.capsys, *words, "--agent", self.address(at)
-            )
+        return await self.run_cli(self.capsys, *words, "--agent", self.address(at))
 
     async def document(self, *words: str, at: str = "fjord") -> Any:
         """Return the JSON output of :meth:`command`."""

@@ -14,7 +14,17 @@ from tests.support.browser import PROGRAM as CHROMIUM
 _NETWORK = "conntrack", "ip", "iptables", "nft", "unshare"
 PROGRAMS = {
     "slow": ("fish", "jq", "pipx", "uv", "zsh"),
-    "slow-e2e": (*_NETWORK, "curl", "go", "ipset", "jq", "kubectl", "nginx", "systemd-analyze"),
+    "slow-e2e": (
+        *_NETWORK,
+        "cargo",
+        "curl",
+        "go",
+        "ipset",
+        "jq",
+        "kubectl",
+        "nginx",
+        "systemd-analyze",
+    ),
     "kernel": (*_NETWORK, "bindfs", "go", "ipset", "setpriv"),
     "install": (
         *_NETWORK,

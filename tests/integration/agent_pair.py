@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 
 import pytest
+from structlog.testing import capture_logs
 
 from clusters.model import ServiceKey
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
@@ -29,4 +30,5 @@ async def run_cli(
 ) -> CommandResult:
     """Run a command against fjord's agent."""
     agent = agents.address("fjord-a")
-    return await asyncio.to_thread(run, capsys, *arguments, "--agent", agent)
+    with capture_logs():  # The agents would log to the command's standard output.
+        return await asyncio.to_thread(run, capsys, *arguments, "--agent", agent)

@@ -8,7 +8,6 @@ from replicator.gossip.transport.certificate_authority import issue_operator, sa
 from replicator.reports.views import drains as drain_views
 from testbed.virtual.agent_harness import manifest
 from testbed.virtual.modelled_clusters import GLOBAL
-from tests.replicator.cli.command import run
 
 NO_DELAY = "no closing delay is set"
 NODE = {"nodes": {"count": 1, "names": ["n1"]}, "services": None, "reason": "it is IPVS"}
@@ -68,4 +67,4 @@ async def cli(agents, capsys, monkeypatch):
     await agents.until(
         lambda: all(agents[one].local.imports.router.current for one in agents.running)
     )
-    return lambda *words: agents.run_client(run, capsys, *words)
+    return lambda *words: agents.run_cli(capsys, *words)

@@ -6,12 +6,10 @@ from datetime import UTC, datetime
 
 import pytest
 import yaml
-from structlog.testing import capture_logs
 
 from replicator.errors import InputError
 from replicator.gossip.transport.certificate_authority import create_ca, issue_operator, save_pair
 from testbed.virtual.agent_harness import CLUSTERS, manifest
-from tests.replicator.cli.command import run
 
 
 def service(agents, name, **annotations):
@@ -47,8 +45,7 @@ def cli(agents, capsys, monkeypatch):
     monkeypatch.setenv("REPLICATOR_AGENT", agents.address("mesa"))
     for number, cluster in enumerate(CLUSTERS):
         agents.export(cluster, f"10.2{number}.1.4")
-    with capture_logs():  # The agents would log to the commands' standard output.
-        yield lambda *words: agents.run_client(run, capsys, *words)
+    return lambda *words: agents.run_cli(capsys, *words)
 
 
 async def test_doctor_notes_drains_evacuations_and_weights_until_they_end(agents, cli):

@@ -51,8 +51,7 @@ async def restart(agents):
 
 
 async def output_of(agents, capsys, *words, at="fjord"):
-    with capture_logs():
-        done = await agents.run_client(run, capsys, *words, "--agent", agents.address(at))
+    done = await agents.run_cli(capsys, *words, "--agent", agents.address(at))
     return " ".join((done.out + done.err).split())
 
 

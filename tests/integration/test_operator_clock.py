@@ -3,11 +3,9 @@
 from types import SimpleNamespace
 
 import pytest
-from structlog.testing import capture_logs
 
 from replicator.cli import signing
 from replicator.gossip.transport.certificate_authority import issue_operator, save_pair
-from tests.replicator.cli.command import run
 
 HOUR = 3600
 
@@ -26,8 +24,7 @@ async def laptop(agents, capsys, monkeypatch):
     async def command(ahead, words):
         now = agents.clocks["mesa"].wall_ns() + ahead * 10**9
         monkeypatch.setattr(signing, "time", SimpleNamespace(time_ns=lambda: now))
-        with capture_logs():  # The agents would log to the command's output.
-            return await agents.run_client(run, capsys, *words.split())
+        return await agents.run_cli(capsys, *words.split())
 
     return command
 

@@ -5,7 +5,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from structlog.testing import capture_logs
 
 from replicator.cli import drain_wait
 from tests.install.guides import shell_blocks
@@ -18,8 +17,7 @@ DRAIN = "drain", "fjord", "--wait", "--service=shop/cart"
 @pytest.fixture
 def run(cli, monkeypatch):  # noqa: F811
     monkeypatch.setattr("replicator.reports.views.decisions._CONFIRM_SECONDS", 0.2)
-    with capture_logs():  # The agents would log to the command's standard output.
-        yield cli
+    return cli
 
 
 async def stop(agents, *names):

@@ -1,7 +1,6 @@
 """The values of the JSON keys that say why `impact` or `drain --wait` is incomplete."""
 
 import pytest
-from structlog.testing import capture_logs
 
 from replicator.failover.routing.model import Reachability
 from tests.integration.drain_fixtures import cli  # noqa: F401 - a fixture
@@ -12,8 +11,7 @@ DRAIN = "drain", "fjord", "--wait", "--service=shop/cart", "--output=json"
 @pytest.fixture
 def run(cli, monkeypatch):  # noqa: F811
     monkeypatch.setattr("replicator.reports.views.decisions._CONFIRM_SECONDS", 0.2)
-    with capture_logs():  # The agents would log to the command's standard output.
-        yield cli
+    return cli
 
 
 def outcome(done):

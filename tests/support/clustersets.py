@@ -7,6 +7,7 @@ from pathlib import Path
 
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
+from structlog.testing import capture_logs
 
 from testbed.world.clusterset import HOME, Layout, play
 from testbed.world.kubernetes import NAMESPACE
@@ -36,7 +37,8 @@ def on_clusters(number, **layout):
 
 async def command(world, capsys, *arguments, at=HOME):
     """Run ``replicator ARGUMENTS`` against the agent of ``at``."""
-    return await world.operate(lambda agent: run(capsys, *arguments, "--agent", agent), at)
+    with capture_logs():  # The agents would log to the command's standard output.
+        return await world.operate(lambda agent: run(capsys, *arguments, "--agent", agent), at)
 
 
 def firing(world, cluster):
