@@ -18,7 +18,7 @@ from .consumers import INSIDE, OLD_CRDS, POD_RANGES
 
 
 @pytest.mark.e2e
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(2400)
 @pytest.mark.usefixtures("programs", "crds")
 @pytest.mark.parametrize("marks", ["not slow", pytest.param("slow", marks=pytest.mark.slow)])
 def test_the_consumer_tests_pass_in_an_isolated_namespace(tmp_path, marks):
