@@ -14,6 +14,7 @@ from dataclasses import replace
 
 import pytest
 from aiohttp import web
+from structlog.testing import capture_logs
 
 from replicator.dataplane.connections import survey
 from replicator.dataplane.connections.nodes import NodeAgents
@@ -137,7 +138,9 @@ async def test_doctor_names_the_node_whose_packets_are_dropped_and_no_traffic_mo
 
     async def doctor():
         await asyncio.sleep(1)
-        return await asyncio.to_thread(run, capsys, "doctor", "--agent", agents.address("fjord"))
+        with capture_logs():  # The agents would log to the command's standard output.
+            agent = agents.address("fjord")
+            return await asyncio.to_thread(run, capsys, "doctor", "--agent", agent)
 
     await eventually(doctor, lambda done: done.status == 0)
     slices = agents.contents("fjord")
