@@ -35,12 +35,14 @@ def test_the_manual_states_the_bounds_of_the_oracle():
     assert f"at most {TOLERATED_POINTS} points below" in MANUAL.read_text()
 
 
+@pytest.mark.slow
 def test_each_second_of_a_dead_pod_behind_a_shared_node_port_counts_for_that_excuse():
     excused = Counter()
     play(Schedule.parse(HISTORIES["shared-node-port"].read_text()), excused=excused)
     assert excused == {Excuse.SHARED_NODE_PORT: 30}
 
 
+@pytest.mark.slow
 def test_a_remote_policy_that_omits_the_agents_counts_as_blocked_probes():
     excused = Counter()
     schedule = Schedule.parse("""

@@ -10,6 +10,7 @@ from testbed.world.network import Fault
 from testbed.world.schedule import Schedule, Step
 from tests.explorer.bystander import experience
 from tests.explorer.runner import in_world
+from tests.support.slow_cases import slow_after_first
 
 
 def play(services, machines, *steps):
@@ -24,6 +25,7 @@ def test_a_service_without_another_cluster_leaves_a_dead_zone_for_its_machines(a
     assert 0 < seen["web", "failing"] <= 5
 
 
+@pytest.mark.slow
 def test_a_policy_that_blocks_all_pods_does_not_turn_off_another_services_machine():
     blocked = [f"14 drop west service={name} 60" for name in ("web", "pay")]
     seen = play({"web": "/aa/a", "pay": "/aa/a", "db": "/b/a"}, ["b1", "b2"], *blocked)
@@ -56,7 +58,7 @@ def lose_all_but_the_machines(services, machines, *steps):
     return play(services, machines, *drops, "14 silence west 60", *steps)
 
 
-@pytest.mark.parametrize("zones", ["aa", "aabc"])
+@pytest.mark.parametrize("zones", slow_after_first(["aa", "aabc"]))
 def test_a_lost_cluster_is_left_although_one_service_has_a_machine_that_answers(zones):
     services = {"web": f"/{zones}/a", "sql": f"/{zones}/a", "api": f"/{zones}/"}
     seen = lose_all_but_the_machines(services, ["a1"])
@@ -64,6 +66,7 @@ def test_a_lost_cluster_is_left_although_one_service_has_a_machine_that_answers(
     assert seen["api", "failing"] <= 5
 
 
+@pytest.mark.slow
 def test_a_healthy_service_keeps_its_cluster_while_the_others_of_its_namespace_leave():
     lossy = dict.fromkeys(("web", "pay", "api", "db"), "/aabbcc/aabbcc")
     steps = [f"12 lose west service={name} 70 60" for name in lossy]

@@ -104,6 +104,7 @@ async def test_an_unmounted_source_stays_published_until_it_returns_or_is_accept
     assert (await doctor(agents))[0] == 0
 
 
+@pytest.mark.slow
 async def test_a_mount_point_with_another_uid_is_not_an_emptied_source(agents, source, volumes):
     volumes.mount(source)
     agents.export("fjord", ONE)
@@ -167,6 +168,7 @@ async def test_an_export_can_be_ended_while_its_slice_is_invalid(agents, source)
     await becomes(agents)
 
 
+@pytest.mark.slow
 async def test_an_outdated_journal_does_not_stand_in_for_an_invalid_file(agents, source):
     state = agents.folder / "fjord/state"
     two_slices(source)
@@ -183,7 +185,8 @@ async def test_an_outdated_journal_does_not_stand_in_for_an_invalid_file(agents,
     await stays(agents, ONE, THREE)
 
 
-@pytest.mark.parametrize("when", slow_after_first(["running", "stopped", "upgraded"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("when", ["running", "stopped", "upgraded"])
 async def test_an_unmounted_subdirectory_stays_published_until_it_is_removed(
     agents, source, volumes, when
 ):
@@ -320,6 +323,7 @@ async def test_a_new_leader_publishes_beside_a_stray_file(folder):
         assert await agents.wait_written("mesa", "fjord", TWO) < 15
 
 
+@pytest.mark.slow
 async def test_a_service_whose_file_was_overwritten_by_a_stray_one_stays_published(agents, source):
     agents.export("fjord", ONE, name="one")
     await agents.settle()
@@ -329,6 +333,7 @@ async def test_a_service_whose_file_was_overwritten_by_a_stray_one_stays_publish
     await becomes(agents)
 
 
+@pytest.mark.slow
 @RESTARTS
 async def test_a_stray_file_keeps_no_address_of_a_deleted_invalid_file(agents, source, when):
     (source / "kustomization.yaml").write_text(STRAY)
@@ -354,7 +359,8 @@ async def test_without_a_journal_an_edit_waits_for_a_damaged_file(agents, source
     assert "publishes no changes" not in (await doctor(agents))[1]
 
 
-@pytest.mark.parametrize("has_stray", slow_after_first([False, True]))
+@pytest.mark.slow
+@pytest.mark.parametrize("has_stray", [False, True])
 async def test_loading_a_remounted_source_is_not_an_edit(
     agents, source, volumes, monkeypatch, has_stray
 ):
@@ -450,6 +456,7 @@ async def test_an_empty_subdirectory_hides_no_rollback_to_an_older_tree(
     assert "not mounted" not in (await doctor(agents))[1]
 
 
+@pytest.mark.slow
 async def test_a_subdirectory_that_failed_before_its_unmount_stays_published(
     agents, source, volumes, monkeypatch
 ):
@@ -472,6 +479,7 @@ async def test_a_subdirectory_that_failed_before_its_unmount_stays_published(
     await stays(agents, ONE, TWO)
 
 
+@pytest.mark.slow
 async def test_touching_the_mount_point_of_a_subdirectory_withdraws_nothing(
     agents, source, volumes
 ):
@@ -485,6 +493,7 @@ async def test_touching_the_mount_point_of_a_subdirectory_withdraws_nothing(
     await stays(agents, ONE, TWO)
 
 
+@pytest.mark.slow
 async def test_removing_the_mount_point_of_an_unmounted_source_withdraws_nothing(
     agents, source, volumes
 ):
@@ -546,7 +555,8 @@ async def test_a_subdirectory_that_is_replaced_by_a_link_is_withdrawn(agents, so
     assert "is not read" in (await doctor(agents))[1]
 
 
-@pytest.mark.parametrize("is_read_only", slow_after_first([False, True]))
+@pytest.mark.slow
+@pytest.mark.parametrize("is_read_only", [False, True])
 @pytest.mark.parametrize("ending", ["generated", "moved into place", "accepted"])
 async def test_a_source_that_a_reboot_has_cleared_stays_published_until_it_is_filled(
     agents, source, volumes, is_read_only, ending
@@ -597,6 +607,7 @@ async def test_deleting_the_last_manifest_with_the_uid_file_withdraws_it(
     await becomes(agents, TWO)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("when", ["running", "stopped"])
 async def test_a_source_below_an_unmounted_volume_stays_published(agents, source, volumes, when):
     volume = agents.folder / "a volume"

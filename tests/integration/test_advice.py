@@ -64,6 +64,7 @@ async def test_the_advice_for_crashed_members_removes_no_healthy_one(clusterset,
         assert in_use(agents) == before
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_members_that_another_cluster_reaches_are_not_drained(clusterset):
     async with clusterset as agents:
@@ -77,6 +78,7 @@ async def test_members_that_another_cluster_reaches_are_not_drained(clusterset):
         assert in_use(agents) > agents.dropped
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_the_drain_of_a_silent_cluster_turns_off_only_its_pods(clusterset):
     async with clusterset as agents:

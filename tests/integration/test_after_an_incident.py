@@ -207,6 +207,7 @@ async def test_series_are_bounded_and_a_deleted_service_ends_in_the_log(tmp_path
     assert outcomes[-2:] == ["failover", "removed"]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("jq"), reason="the runbook needs jq")
 @in_virtual_time
 async def test_the_runbooks_filter_prints_the_changes_of_a_log_with_other_lines(tmp_path):
@@ -227,6 +228,7 @@ async def test_the_runbooks_filter_prints_the_changes_of_a_log_with_other_lines(
     assert rows[0][4] == "New connections go to mesa because fjord has no ready endpoints."
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_history_covers_each_cluster_that_answers_and_names_the_others(tmp_path, capsys):
     async with ApiServerHarness(tmp_path, ("fjord", "mesa", "tundra"), capsys) as agents:
@@ -254,6 +256,7 @@ async def test_history_covers_each_cluster_that_answers_and_names_the_others(tmp
         assert [gap["cluster"] for gap in document["unchecked"]] == ["tundra"]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_deleted_service_keeps_its_failovers(tmp_path, capsys):
     async with ApiServerHarness(tmp_path, ("fjord", "mesa"), capsys) as agents:

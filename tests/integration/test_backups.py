@@ -10,7 +10,6 @@ from replicator.reports.views.probed_ports import doubts_of
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
 from tests.support.clustersets import command, declare_admin_port, on_clusters, states
-from tests.support.slow_cases import slow_except_every
 from tests.support.work import counting_calls
 
 MAIN, ADMIN = 8080, 9090
@@ -56,7 +55,8 @@ def deploy(world, pods, policy):
         declare_admin_port(world, name, ADMIN)
 
 
-@pytest.mark.parametrize(("fault", "works"), slow_except_every(3, BACKUPS.values()), ids=BACKUPS)
+@pytest.mark.slow
+@pytest.mark.parametrize(("fault", "works"), BACKUPS.values(), ids=BACKUPS)
 @on_clusters(3, relays=True)
 async def test_all_reports_judge_a_backup_alike_and_none_pages(world, capsys, fault, works):
     deploy(world, {HOME: 0, "c1": 4, "c2": 4}, {"failover": "c1,c2"})
@@ -69,6 +69,7 @@ async def test_all_reports_judge_a_backup_alike_and_none_pages(world, capsys, fa
     assert (impact.status, "clients_fail" in impact.err) == (int(not works), not works), impact.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("refusing", [("c1",), (HOME, "c1")], ids=["the backup", "all"])
 @on_clusters(2)
 async def test_a_closed_port_of_a_backup_warns_only_if_the_local_pods_serve_it(world, refusing):

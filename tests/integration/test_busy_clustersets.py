@@ -7,7 +7,7 @@ from replicator.reports.diagnosis.findings import assess
 from testbed.virtual.object_store import clone
 from testbed.world.clusterset import HOME, Layout, play
 from tests.support.clustersets import on_clusters
-from tests.support.slow_cases import slow_after_first, slow_except_every
+from tests.support.slow_cases import slow_after_first
 from tests.support.work import counting_calls
 
 WEB = ServiceKey("shop", "web")
@@ -44,7 +44,8 @@ async def probed_clusters(world):
     return {name for name in world.names[1:] if world.probes.keys() & addresses(world, name)}
 
 
-@pytest.mark.parametrize("kind", slow_after_first(["global", "import"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["global", "import"])
 @on_clusters(5)
 async def test_replaced_pod_costs_one_plan_and_rereads_only_its_copy(world, kind, monkeypatch):
     deploy_web(world, kind)
@@ -84,8 +85,7 @@ def test_each_further_cluster_adds_little_to_the_work_of_a_change(tmp_path, kind
 
 @pytest.mark.parametrize(
     ("cluster", "annotations", "port", "probed"),
-    slow_except_every(
-        3,
+    slow_after_first(
         [
             (HOME, {"probe": "false"}, 80, set()),
             (HOME, {"failover": "c2"}, 80, {"c2"}),
@@ -108,6 +108,7 @@ async def test_changed_service_applies_to_the_probes_of_every_cluster(
     assert await probed_clusters(world) == {"c1", "c2"}
 
 
+@pytest.mark.slow
 @on_clusters(3)
 async def test_slice_that_is_edited_after_a_routine_write_is_repaired(world):
     deploy_web(world)
@@ -189,7 +190,7 @@ async def test_agent_that_keeps_stalling_says_so_and_gives_no_verdict(world):
     assert world.goes_to("web") == {HOME, "c2"}
 
 
-@pytest.mark.parametrize(("seconds", "times"), [(2, 1), (0.9, 8)])
+@pytest.mark.parametrize(("seconds", "times"), slow_after_first([(2, 1), (0.9, 8)]))
 @on_clusters(3)
 async def test_single_stall_or_short_pauses_are_not_reported(world, seconds, times):
     deploy_web(world)

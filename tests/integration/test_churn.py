@@ -214,6 +214,7 @@ def test_the_first_lists_defer_no_slice_of_a_shared_service(monkeypatch):
     in_world(Schedule(SERVICES), work)
 
 
+@pytest.mark.slow
 def test_an_agent_that_knows_services_before_their_slices_changes_no_slice(monkeypatch):
     listed = KubernetesCluster.listed
 

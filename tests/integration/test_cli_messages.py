@@ -74,6 +74,7 @@ async def test_doctor_notes_drains_evacuations_and_weights_until_they_end(agents
     assert "has weight" not in (await cli("doctor")).out, "it can no longer be changed"
 
 
+@pytest.mark.slow
 async def test_history_after_a_ca_rotation_warns_about_missing_decisions(agents, cli):
     await start(agents)
     for command in ("drain", "undrain", "drain"):

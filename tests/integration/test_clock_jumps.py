@@ -149,7 +149,8 @@ async def test_a_decision_whose_operator_was_revoked_meanwhile_does_not_return(a
     assert in_force(agents) == {}
 
 
-@pytest.mark.parametrize("stop", slow_after_first(["stop", "kill"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("stop", ["stop", "kill"])
 @in_virtual_time
 async def test_a_relayed_cluster_stays_fresh_after_a_restart_with_an_earlier_clock(folder, stop):
     async with AgentHarness(folder) as agents:

@@ -12,7 +12,6 @@ from replicator.daemon.surroundings import Surroundings
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.memory_config_map import MemoryConfigMap
-from tests.support.slow_cases import slow_after_first
 
 REAL, COPY = "10.40.1.4", "10.41.1.4"
 
@@ -120,7 +119,8 @@ async def test_a_refusal_is_not_reported_once_the_copy_has_stopped(tmp_path):
         assert refusals(agents) == []
 
 
-@pytest.mark.parametrize("witness", slow_after_first(["memory", "journal", "peer"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("witness", ["memory", "journal", "peer"])
 @in_virtual_time
 async def test_an_outdated_checkpoint_does_not_bring_back_a_released_pin(tmp_path, witness):
     checkpoint = MemoryConfigMap("state")

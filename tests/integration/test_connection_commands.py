@@ -90,6 +90,7 @@ async def test_a_drain_with_a_delay_fails_if_connections_outlast_the_timeout(run
     assert "still have 3 open connections: 3 to shop/cart (no other usable" in done.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "tundra",
     [{}, {"tundra": Census(0, uncounted=[NODE])}],
@@ -109,6 +110,7 @@ async def test_a_drain_with_a_delay_names_excluded_nodes_and_succeeds(run, count
     assert "remains open in mesa, the covered nodes of tundra" in done.err
 
 
+@pytest.mark.slow
 async def test_an_evacuation_also_awaits_the_connections_of_the_drained_cluster(run, counts):
     counts(mesa=Census(0), tundra=Census(0), fjord=Census(1, 0))
     assert "waiting for 1 open connection" not in (await run(*CLOSING)).err

@@ -73,7 +73,8 @@ async def test_an_intact_file_wins_over_a_damaged_one(agents, source, when, dama
     await becomes(agents)
 
 
-@pytest.mark.parametrize("damage", slow_after_first(DAMAGES))
+@pytest.mark.slow
+@pytest.mark.parametrize("damage", DAMAGES)
 async def test_a_damaged_file_keeps_no_address_of_another_service(agents, source, damage):
     def damage_pay_and_move_cart():
         DAMAGES[damage](source / "pay.yaml")
@@ -109,6 +110,7 @@ async def test_without_a_journal_a_damaged_file_may_hide_any_service(agents, sou
     await agents.until(lambda: not agents["fjord"].local.source.health().may_hide(PAY))
 
 
+@pytest.mark.slow
 async def test_an_old_journal_publishes_beside_a_template_that_defined_nothing(agents, source):
     (source / "template.yaml").write_text(TEMPLATE)
     agents.export("fjord", ONE, TWO)
@@ -121,6 +123,7 @@ async def test_an_old_journal_publishes_beside_a_template_that_defined_nothing(a
     await stays(agents, THREE, FOUR, seconds=15)
 
 
+@pytest.mark.slow
 async def test_an_old_journal_waits_for_a_template_that_has_changed(agents, source):
     (source / "template.yaml").write_text(TEMPLATE)
     agents.export("fjord", ONE, TWO)
@@ -178,6 +181,7 @@ async def test_a_file_of_zero_bytes_affects_nothing_else(agents, source, when, i
     await becomes(agents, THREE, FOUR)
 
 
+@pytest.mark.slow
 async def test_an_old_journal_waits_for_a_truncated_file_that_it_knows(agents, source):
     agents.export("fjord", ONE)
     await agents.settle()
@@ -209,6 +213,7 @@ async def test_a_file_that_was_damaged_at_the_upgrade_stays_published(agents, so
     await stays(agents, TWO, THREE, seconds=15)
 
 
+@pytest.mark.slow
 async def test_a_journal_from_before_a_rename_is_outdated(agents, source):
     state = agents.folder / "fjord/state"
     agents.export("fjord", ONE)

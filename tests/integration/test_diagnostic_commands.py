@@ -50,6 +50,7 @@ async def test_explain_traces_an_endpoint_from_its_origin_to_its_slice(
         assert (one["why"], document["notes"]) == (None, [])
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_explain_names_the_cluster_that_removed_an_address(tmp_path: Path) -> None:
     async with replicated(tmp_path, "10.20.1.4", "10.20.1.5") as agents:

@@ -146,6 +146,7 @@ async def test_config_check_gives_the_uid_if_its_file_is_lost_or_replaced(agents
     assert check_config(agents, capsys).err == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fallback", [None, True])
 @in_virtual_time
 async def test_advice_without_kubernetes_names_none_of_its_parts(tmp_path, capsys, fallback):

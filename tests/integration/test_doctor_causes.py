@@ -38,9 +38,8 @@ async def until_reported(agents, *observers, code):
     pytest.fail(f"not all of {observers} report {code}")
 
 
-@pytest.mark.parametrize(
-    ("names", "dark"), [(THREE, "c3"), pytest.param(FOUR, "alpha", marks=pytest.mark.slow)]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize(("names", "dark"), [(THREE, "c3"), (FOUR, "alpha")])
 @in_virtual_time
 async def test_a_dark_region_is_one_entry_from_inside_and_outside(folder, capsys, names, dark):
     async with healthy_clusterset(folder, capsys, names, "web", "pay") as agents:
@@ -82,6 +81,7 @@ async def test_a_lossy_uplink_is_blamed_and_drained_only_if_that_strands_no_serv
         assert f"only {lossy} can serve shop/solo" in out
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_loss_between_two_clusters_names_the_path_and_advises_no_drain(folder, capsys):
     async with healthy_clusterset(folder, capsys, TWO, "web", "pay") as agents:
@@ -174,6 +174,7 @@ async def test_a_lossy_cluster_with_most_pods_is_reported_as_still_in_use(folder
         assert "c3 loses packets but stays in use: the others have 4 of 24 endpoints" in explained
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_fault_between_two_of_three_clusters_names_the_path(folder, capsys):
     async with healthy_clusterset(folder, capsys, THREE, "web", "pay") as agents:
@@ -199,7 +200,9 @@ async def test_agents_that_are_down_explain_a_pod_that_is_gone(folder, capsys):
         assert out.count(gone.address) == 1
 
 
-@pytest.mark.parametrize(("nodes", "named"), [("a1 a2", "zone a unreachable"), ("b2", "node b2")])
+@pytest.mark.parametrize(
+    ("nodes", "named"), slow_after_first([("a1 a2", "zone a unreachable"), ("b2", "node b2")])
+)
 @in_virtual_time
 async def test_a_dark_zone_or_node_is_one_entry_that_names_it(folder, capsys, nodes, named):
     async with healthy_clusterset(folder, capsys, TWO, "web", "pay") as agents:

@@ -7,7 +7,6 @@ from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import healthy_clusterset
 from tests.integration.diagnoses import blamed, causes_at
-from tests.support.slow_cases import slow_after_first
 
 
 @pytest.mark.parametrize("lost", ["hub", "west"])
@@ -37,15 +36,14 @@ async def test_a_healthy_overlay_exits_0_and_names_what_is_unchecked(folder, cap
     assert any("not checked" in done.out for done in results)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("names", "in_oslo", "dies"),
-    slow_after_first(
-        [
-            ("oslo lima", "ledger web", True),
-            ("oslo lima rome", "ledger", True),
-            ("oslo lima", "ledger", False),
-        ]
-    ),
+    [
+        ("oslo lima", "ledger web", True),
+        ("oslo lima rome", "ledger", True),
+        ("oslo lima", "ledger", False),
+    ],
     ids=["another-service-answers", "another-cluster-agrees", "both-directions-are-dark"],
 )
 @in_virtual_time

@@ -51,9 +51,8 @@ async def said(agents, *command):
 # Pods that never answered
 
 
-@pytest.mark.parametrize(
-    "others", slow_after_first([[], ["web"]]), ids=["alone", "beside a working service"]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("others", [[], ["web"]], ids=["alone", "beside a working service"])
 @in_virtual_time
 async def test_clients_leave_pods_behind_a_default_deny_policy_until_it_is_fixed(
     tmp_path, capsys, others
@@ -77,7 +76,9 @@ async def test_clients_leave_pods_behind_a_default_deny_policy_until_it_is_fixed
         assert (await said(agents, "doctor"))[0] == 0
 
 
-@pytest.mark.parametrize("first", ["fjord", "north"], ids=["two clusters", "three clusters"])
+@pytest.mark.parametrize(
+    "first", slow_after_first(["fjord", "north"]), ids=["two clusters", "three clusters"]
+)
 @in_virtual_time
 async def test_an_import_leaves_a_cluster_that_joins_before_its_pods_are_routable(tmp_path, first):
     async with on_api_servers(tmp_path) as agents:
@@ -139,6 +140,7 @@ async def test_a_policy_that_rejects_only_the_agent_overrides_neither_capacity_n
         assert (status, "Clients still use them" in text) == (1, True)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_dropped_probes_do_not_overrule_a_failover_list_but_fail_doctor(tmp_path, capsys):
     async with clusterset(tmp_path, capsys, policy=ACTIVE_AND_PASSIVE) as (agents, west):
@@ -149,6 +151,7 @@ async def test_dropped_probes_do_not_overrule_a_failover_list_but_fail_doctor(tm
         assert (status, "Clients still use them" in text) == (1, True)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_new_service_whose_probes_are_slow_is_never_turned_off(tmp_path):
     async with on_api_servers(tmp_path) as agents:
@@ -215,6 +218,7 @@ async def test_a_region_that_returns_without_its_agents_is_left_unless_it_was_a_
         assert clusters_in_use(agents) == WEST | NORTH
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_pod_that_died_before_the_silence_moves_no_other(tmp_path):
     async with clusterset(tmp_path, west=12, north=12) as (agents, west):
@@ -226,6 +230,7 @@ async def test_a_pod_that_died_before_the_silence_moves_no_other(tmp_path):
         assert addresses_in_use(agents).intersection(west) == set(west[1:])
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_an_address_that_fell_silent_and_answers_again_stays_unused_under_a_new_leader(
     tmp_path,
@@ -244,6 +249,7 @@ async def test_an_address_that_fell_silent_and_answers_again_stays_unused_under_
         assert seen == [NORTH]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_server_that_refuses_during_its_restart_gets_its_clients_back(tmp_path):
     async with clusterset(tmp_path, west=1, north=1, policy=ACTIVE_AND_PASSIVE) as (agents, west):
@@ -257,9 +263,8 @@ async def test_a_server_that_refuses_during_its_restart_gets_its_clients_back(tm
         assert clusters_in_use(agents) == WEST
 
 
-@pytest.mark.parametrize(
-    "policy", slow_after_first([{}, ACTIVE_AND_PASSIVE]), ids=["default order", "list"]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("policy", [{}, ACTIVE_AND_PASSIVE], ids=["default order", "list"])
 @in_virtual_time
 async def test_a_service_made_global_during_an_outage_avoids_the_dead_region(tmp_path, policy):
     async with on_api_servers(tmp_path) as agents:

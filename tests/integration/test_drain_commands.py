@@ -11,6 +11,7 @@ from replicator.errors import UnreachableError
 from replicator.failover.routing.model import Output
 from replicator.reports.views import drains as drain_views
 from tests.integration import drain_fixtures
+from tests.support.slow_cases import slow_after_first
 
 cli = drain_fixtures.cli
 
@@ -51,7 +52,7 @@ async def test_impact_and_drain_dry_run_cover_every_reachable_cluster_and_change
     assert "could not confirm tundra" in waited.err
 
 
-@pytest.mark.parametrize("command", ["drain fjord", "weight fjord 50"])
+@pytest.mark.parametrize("command", slow_after_first(["drain fjord", "weight fjord 50"]))
 @pytest.mark.parametrize("pending", [[3, 1, 0], [3, 2, 2]], ids=["finished", "stalled"])
 async def test_the_cli_checks_a_decisions_effect_only_after_pending_writes_stop_decreasing(
     agents, cli, monkeypatch, command, pending
@@ -113,6 +114,7 @@ async def test_drain_wait_fails_and_names_a_cluster_that_cannot_write(agents, cl
         assert "the EndpointSlices cannot be written: denied by policy" in done.out + done.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["drain fjord", "drain fjord --wait", "weight fjord 0"])
 async def test_a_service_that_no_other_cluster_serves_is_listed_as_unmoved(agents, cli, command):
     done = await cli(*command.split())

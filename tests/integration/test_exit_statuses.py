@@ -36,12 +36,14 @@ async def statuses(agents, *commands, at="east"):
     return [(await agents.command(*command.split(), at=at)).status for command in commands]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_cluster_that_no_client_needs_passes_every_check(clusterset):
     async with clusterset() as agents:
         assert await statuses(agents, "doctor", *CHECKS) == [0, 0, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stopped", [(), ("south",)], ids=["complete", "incomplete"])
 @in_virtual_time
 async def test_a_service_that_only_the_cluster_serves_fails_every_check(clusterset, stopped):
@@ -68,6 +70,7 @@ async def test_a_cluster_whose_agent_is_down_makes_every_check_incomplete(cluste
             assert "south" in done.err.splitlines()[-1]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_the_cluster_that_is_drained_or_predicted_to_fail_may_be_dead(clusterset):
     async with clusterset() as agents:
@@ -85,6 +88,7 @@ async def test_an_edge_site_is_told_to_ask_a_hub_and_its_listings_still_succeed(
         assert await statuses(agents, "doctor", *CHECKS, at="north") == [0] * 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stopped", ["south", "north"], ids=["another site", "the hub"])
 @in_virtual_time
 async def test_doctor_passes_at_an_edge_site_until_an_agent_stops(clusterset, stopped):
@@ -96,7 +100,7 @@ async def test_doctor_passes_at_an_edge_site_until_an_agent_stops(clusterset, st
         assert await statuses(agents, "doctor") in ([1], [3])
 
 
-@pytest.mark.parametrize(("probe", "status"), [("false", 0), ("true", 1)])
+@pytest.mark.parametrize(("probe", "status"), slow_after_first([("false", 0), ("true", 1)]))
 @in_virtual_time
 async def test_impact_holds_failed_probes_only_against_a_service_that_is_probed(
     tmp_path, capsys, probe, status
@@ -112,9 +116,8 @@ async def test_impact_holds_failed_probes_only_against_a_service_that_is_probed(
         assert await statuses(agents, "impact mesa --service shop/cart", at="fjord") == [status]
 
 
-@pytest.mark.parametrize(
-    "command", slow_after_first(["drain west", "undrain west", "weight west 50", "stale keep"])
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["drain west", "undrain west", "weight west 50", "stale keep"])
 @in_virtual_time
 async def test_a_decision_at_an_agent_without_links_applies_but_is_incomplete(clusterset, command):
     async with clusterset() as agents:

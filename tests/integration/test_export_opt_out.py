@@ -8,7 +8,7 @@ from testbed.virtual.agent_harness import AgentHarness, manifest
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import clusters_in_use, follow, on_api_servers
 from tests.integration.modes.history import service_of
-from tests.support.slow_cases import slow_after_first, slow_except_every
+from tests.support.slow_cases import slow_except_every
 
 NOT_EXPORTED = {"replicator.dev/export": "false"}
 PRIVATE = {"replicator.dev/global": "true"} | NOT_EXPORTED
@@ -23,7 +23,8 @@ def published_by(agents, cluster):
     return agents[cluster].agent.replica.own.index.all_services()
 
 
-@pytest.mark.parametrize("mode", slow_after_first(["service-export", "annotated", "all"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["service-export", "annotated", "all"])
 @in_virtual_time
 async def test_no_other_cluster_uses_the_pods(tmp_path, capsys, mode):
     async with on_api_servers(tmp_path, capsys) as agents:

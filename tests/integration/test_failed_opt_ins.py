@@ -7,6 +7,7 @@ import pytest
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import cart_in_mesa
+from tests.support.slow_cases import slow_after_first
 
 THREE = ("fjord", "mesa", "tundra")
 EXPORT = {"replicator.dev/export": "true"}
@@ -86,7 +87,7 @@ async def attempt_in_mesa(agents, attempt):
         store.put({"kind": "ServiceExport", "metadata": metadata})
 
 
-@pytest.mark.parametrize("local_pod", ["ready", None], ids=["served", "unserved"])
+@pytest.mark.parametrize("local_pod", slow_after_first(["ready", None]), ids=["served", "unserved"])
 @pytest.mark.parametrize(
     "name", [n if n in QUICK else pytest.param(n, marks=pytest.mark.slow) for n in ATTEMPTS]
 )

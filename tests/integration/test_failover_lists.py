@@ -32,9 +32,8 @@ async def discovered(agents):
     return {agents.clusters.pods[address].cluster for address in targets}
 
 
-@pytest.mark.parametrize(
-    "marks", slow_after_first([{"global": "true"}, {}]), ids=["global", "not global"]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("marks", [{"global": "true"}, {}], ids=["global", "not global"])
 @in_virtual_time
 async def test_the_files_of_mode_directory_follow_the_list(tmp_path, capsys, marks):
     async with AgentHarness(tmp_path, NAMES, capsys) as agents:
@@ -88,6 +87,7 @@ async def test_no_cluster_is_added_while_a_damaged_file_hides_the_list(
         assert ready_in_files(agents) == await discovered(agents) == {"west", "north"}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_damaged_file_takes_no_cluster_from_a_service_without_a_list(tmp_path, capsys):
     async with AgentHarness(tmp_path, NAMES, capsys) as agents:
@@ -173,15 +173,14 @@ async def test_the_failover_annotation_of_other_software_means_nothing(tmp_path)
         assert clusters_in_use(agents) == {"west", "north"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("start", "text"),
-    slow_after_first(
-        [
-            pytest.param("first", "kind: Service\nmetadata: [\n", id="typo"),
-            pytest.param("upgrade", "replicas: 3\n", id="stray"),
-            pytest.param("upgrade", "", id="empty"),
-        ]
-    ),
+    [
+        pytest.param("first", "kind: Service\nmetadata: [\n", id="typo"),
+        pytest.param("upgrade", "replicas: 3\n", id="stray"),
+        pytest.param("upgrade", "", id="empty"),
+    ],
 )
 @in_virtual_time
 async def test_a_damaged_file_without_a_list_restricts_no_service(tmp_path, capsys, start, text):
@@ -204,6 +203,7 @@ async def test_a_damaged_file_without_a_list_restricts_no_service(tmp_path, caps
         assert ready_in_files(agents) == await discovered(agents) == {"west", "north"}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_the_files_follow_the_whole_policy_of_a_service_that_is_not_global(tmp_path, capsys):
     async with AgentHarness(tmp_path, NAMES, capsys) as agents:

@@ -1,5 +1,7 @@
 """`status` names `doctor`'s cause during an outage, and `history` shows the outage afterwards."""
 
+import pytest
+
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import healthy_clusterset
@@ -8,6 +10,7 @@ from tests.integration.diagnoses import causes_at
 NAMES = "east", "north", "west"
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_status_of_an_isolated_cluster_gives_the_one_cause_that_doctor_gives(
     tmp_path, capsys

@@ -250,11 +250,13 @@ async def test_edited_decision_is_reported_and_kept_but_not_applied(harness, tmp
 
 @pytest.mark.parametrize(
     ("settings", "until", "reported"),
-    [
-        ({"drain": "undrained", "evacuate": "evacuated", "weight": 100}, 0, False),
-        ({"drain": "drained"}, 1, False),
-        ({"drain": "undrained", "weight": 25}, 0, True),
-    ],
+    slow_after_first(
+        [
+            ({"drain": "undrained", "evacuate": "evacuated", "weight": 100}, 0, False),
+            ({"drain": "drained"}, 1, False),
+            ({"drain": "undrained", "weight": 25}, 0, True),
+        ]
+    ),
 )
 @in_virtual_time
 async def test_unverified_decision_is_a_fault_only_if_it_would_have_an_effect(
@@ -269,6 +271,7 @@ async def test_unverified_decision_is_a_fault_only_if_it_would_have_an_effect(
         assert decode(harness.checkpoint.entries, OWNER).decisions == stored
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds_dead", [0, 6])
 @in_virtual_time
 async def test_new_leader_keeps_traffic_off_a_dead_zone_of_a_silent_cluster(

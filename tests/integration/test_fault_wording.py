@@ -25,6 +25,7 @@ async def outputs_after_dropping(nodes, folder, capsys, services="ledger"):
         return addresses, explain.out, doctor.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", ["b1", "a1 b1"])
 @in_virtual_time
 async def test_dead_pods_are_a_routes_reason_and_one_warning(nodes, tmp_path_factory, capsys):

@@ -5,7 +5,6 @@ import pytest
 from testbed.virtual.api_server_harness import ApiServerHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.world.kubernetes import KubeProxy
-from tests.support.slow_cases import slow_after_first
 
 EXPORTED = [f"mcs{number}" for number in range(6)]
 THEIR_CONDITIONS = [{"type": "Valid", "status": "True", "reason": "Theirs", "message": "theirs"}]
@@ -41,7 +40,8 @@ def paging_series(agents):
     return [line for line in lines if line.startswith(names) and not line.endswith(" 0.0")]
 
 
-@pytest.mark.parametrize("target", slow_after_first(TARGETS))
+@pytest.mark.slow
+@pytest.mark.parametrize("target", TARGETS)
 @in_virtual_time
 async def test_global_services_keep_failing_over_beside_foreign_imports(folder, capsys, target):
     async with ApiServerHarness(folder, ("fjord", "mesa"), capsys) as agents:
@@ -61,6 +61,7 @@ async def test_global_services_keep_failing_over_beside_foreign_imports(folder, 
         assert "delete" not in text
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_pods_that_only_the_other_tool_can_reach_cause_no_page(folder):
     async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:
@@ -71,6 +72,7 @@ async def test_pods_that_only_the_other_tool_can_reach_cause_no_page(folder):
         assert paging_series(agents) == []
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_deleted_foreign_import_is_replaced_at_once(folder):
     async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:

@@ -1,5 +1,7 @@
 """What ``doctor``, ``drain``, ``impact`` and ``explain`` say about a database does it no harm."""
 
+import pytest
+
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration import database_fixtures
 from tests.integration.database_fixtures import said
@@ -64,6 +66,7 @@ async def test_impact_counts_only_the_members_that_would_answer(database):
         assert "afterwards: fjord (1 of 3 members would answer)" in text
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_last_is_offered_after_its_price_and_names_the_services_that_it_stops(database):
     async with database as clusters:

@@ -123,6 +123,7 @@ async def test_the_import_wins_over_the_export_and_that_over_the_service(tmp_pat
         assert imported(agents) == {"west", "north"}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_an_invalid_list_warns_and_keeps_the_last_valid_one_across_a_restart(
     tmp_path, capsys
@@ -149,7 +150,8 @@ async def test_a_service_of_clients_can_declare_a_single_writer(tmp_path):
         assert imported(agents) == {"north"}
 
 
-@pytest.mark.parametrize("declare", slow_after_first([on_service_of_clients, on_service_export]))
+@pytest.mark.slow
+@pytest.mark.parametrize("declare", [on_service_of_clients, on_service_export])
 @in_virtual_time
 async def test_an_import_is_not_probed_if_its_service_opts_out(tmp_path, declare):
     async with on_api_servers(tmp_path) as agents:
@@ -193,15 +195,14 @@ async def test_a_backend_on_a_service_that_is_not_global_warns(tmp_path, capsys)
         assert "backend has no effect on a Service that is not global" in (await doctor(agents))[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "annotations"),
-    slow_after_first(
-        [
-            ("ClusterSetIP", {}),
-            ("Headless", ONLY_WEST),
-            ("Headless", {"meta.helm.sh/release-name": "a"}),
-        ]
-    ),
+    [
+        ("ClusterSetIP", {}),
+        ("Headless", ONLY_WEST),
+        ("Headless", {"meta.helm.sh/release-name": "a"}),
+    ],
 )
 @in_virtual_time
 async def test_an_import_from_a_manifest_fails_doctor_until_its_advice_is_followed(
@@ -314,6 +315,7 @@ async def test_a_list_that_was_deleted_while_no_agent_ran_holds_until_the_import
         assert not await has_lost_list(agents)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_service_that_is_recreated_with_its_list_can_still_remove_it(tmp_path, capsys):
     async with on_api_servers(tmp_path, capsys) as agents:

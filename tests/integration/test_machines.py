@@ -49,6 +49,7 @@ async def test_an_only_server_that_refuses_is_left_until_it_listens_again(tmp_pa
         assert used_by_fra(agents) == {"fra"}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_an_only_server_stays_in_use_if_all_machines_refuse(tmp_path, capsys):
     async with machines(tmp_path, capsys) as agents:
@@ -76,6 +77,7 @@ async def test_a_second_failover_names_both_faults_and_advises_no_restart(tmp_pa
         assert [one for one in ("restart", "open ones stay", "node agents") if one in text] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faults", [("refuse", "drop"), ("drop", "refuse")], ids="-".join)
 @in_virtual_time
 async def test_the_advice_for_a_dead_server_follows_how_it_fails_now(tmp_path, capsys, faults):

@@ -9,7 +9,6 @@ from testbed.virtual.virtual_loop import in_virtual_time
 from tests.install.guides import shell_blocks
 from tests.integration import database_fixtures
 from tests.integration.database_fixtures import said
-from tests.support.slow_cases import slow_after_first
 
 database = database_fixtures.database
 
@@ -17,6 +16,7 @@ REMOVAL_GUIDE = Path(__file__).parents[2] / "docs/guides/add-remove-cluster.md"
 NAMES_STAY, NAMES_GO = "members keep their DNS names", "lose their DNS names"
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_drain_of_the_cluster_says_that_members_keep_their_names(database):
     async with database as clusters:
@@ -44,9 +44,8 @@ async def test_a_drain_of_the_service_and_forget_say_that_names_go(database):
         assert f"shop/db in tundra {NAMES_GO}" in (await said(clusters, "forget tundra --yes"))[1]
 
 
-@pytest.mark.parametrize(
-    "services", slow_after_first([["db"], ["db", "web", "cart"]]), ids=["pod", "region"]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("services", [["db"], ["db", "web", "cart"]], ids=["pod", "region"])
 @in_virtual_time
 async def test_doctor_advises_a_second_service_for_dead_members_and_no_drain_of_the_cluster(
     database, services
@@ -76,6 +75,7 @@ async def test_members_fail_a_drain_only_if_no_other_cluster_has_any(database):
         assert (status, "clients of shop/db stay on mesa" in text) == (1, True), text
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_reports_say_that_clients_which_dial_members_stay(database):
     async with database as clusters:

@@ -9,6 +9,7 @@ from clusters.names import LABEL_MANAGED_BY, MANAGED_BY, derived_name
 from testbed.virtual.modelled_clusters import GLOBAL
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import cluster_at, clusters_in_use, on_api_servers, run_pods
+from tests.support.slow_cases import slow_after_first
 
 MIXED = ["http/TCP", "quic/UDP"]
 
@@ -72,6 +73,7 @@ async def test_tcp_fails_over_if_the_local_pods_die_together_with_the_agent(tmp_
         assert clusters_in_use(agents) == {"west"}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_failover_and_a_failback_move_udp_and_reset_no_tcp_connection(tmp_path):
     async with under_cilium(tmp_path) as agents:
@@ -86,7 +88,7 @@ async def test_a_failover_and_a_failback_move_udp_and_reset_no_tcp_connection(tm
         assert not backends.has_reset_tcp()
 
 
-@pytest.mark.parametrize("imported", [False, True])
+@pytest.mark.parametrize("imported", slow_after_first([False, True]))
 @in_virtual_time
 async def test_a_drain_and_a_weight_reset_no_tcp_connection(tmp_path, imported):
     async with under_cilium(tmp_path) as agents:

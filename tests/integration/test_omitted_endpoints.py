@@ -96,6 +96,7 @@ async def test_a_new_leader_without_peers_fails_over_to_an_omitted_reserve(tmp_p
         assert listed(agents, "UDP") == {"west"}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_under_cilium_a_dark_cluster_leaves_the_slices_until_it_returns(
     tmp_path, monkeypatch

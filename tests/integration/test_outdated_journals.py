@@ -77,6 +77,7 @@ async def test_peers_keep_the_current_pod_while_exports_cannot_be_listed(folder,
         await agents.until(lambda: replicated(agents) == {OLD}, 150)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_peer_without_state_gets_no_journal_before_the_first_read(folder, monkeypatch):
     async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:

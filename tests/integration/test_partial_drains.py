@@ -57,6 +57,7 @@ async def make_fjord_the_hub(agents):
     await agents.wait_replicated("tundra", "10.40.1.5")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("down", "timed_out"), [((), False), (("tundra",), True)])
 async def test_drain_wait_counts_a_cluster_that_received_the_drain_through_a_hub(
     agents, run, down, timed_out

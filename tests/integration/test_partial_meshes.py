@@ -14,7 +14,7 @@ from replicator.reports.diagnosis.reports import diagnosis_of, examine
 from testbed.virtual.object_store import clone
 from testbed.world.clusterset import HOME
 from tests.support.clustersets import on_clusters
-from tests.support.slow_cases import slow_after_first, slow_except_every
+from tests.support.slow_cases import slow_after_first
 
 REMOTE = {"c1": 2, "c2": 2, "c3": 2}
 JOINED = ("c1", "c2", "c3")
@@ -34,20 +34,18 @@ async def replace_leader(world):
     return routes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("policy", "expected"),
-    slow_except_every(
-        3,
-        [
-            ({}, {"c2", "c3"}),
-            ({"failover": "nearest", "min-ready": "3"}, {"c2", "c3"}),
-            ({"min-ready": "4"}, {"c2", "c3"}),
-            ({"min-ready": "5"}, {"c1", "c2", "c3"}),
-            ({"failover": "*,c3"}, {"c2"}),
-            ({"failover": "c1,*"}, {"c1"}),
-            ({"affinity": "none"}, {"c2", "c3"}),
-        ],
-    ),
+    [
+        ({}, {"c2", "c3"}),
+        ({"failover": "nearest", "min-ready": "3"}, {"c2", "c3"}),
+        ({"min-ready": "4"}, {"c2", "c3"}),
+        ({"min-ready": "5"}, {"c1", "c2", "c3"}),
+        ({"failover": "*,c3"}, {"c2"}),
+        ({"failover": "c1,*"}, {"c1"}),
+        ({"affinity": "none"}, {"c2", "c3"}),
+    ],
 )
 @on_clusters(4)
 async def test_failover_avoids_a_cluster_without_a_route_unless_the_policy_wants_it(
@@ -67,6 +65,7 @@ async def test_failover_avoids_a_cluster_without_a_route_unless_the_policy_wants
     )
 
 
+@pytest.mark.slow
 @on_clusters(4)
 async def test_affinity_remote_leaves_a_cluster_that_has_never_answered(world):
     world.unprobed.add("c1")
@@ -79,7 +78,7 @@ async def test_affinity_remote_leaves_a_cluster_that_has_never_answered(world):
 
 
 @pytest.mark.parametrize(
-    "reason", slow_except_every(3, ["off", "excluded", "opted out", "all blocked"])
+    "reason", slow_after_first(["off", "excluded", "opted out", "all blocked"])
 )
 @on_clusters(4)
 async def test_failover_uses_every_cluster_if_probes_cannot_tell_them_apart(world, reason):
@@ -94,6 +93,7 @@ async def test_failover_uses_every_cluster_if_probes_cannot_tell_them_apart(worl
     assert world.goes_to("web") == set(REMOTE)
 
 
+@pytest.mark.slow
 @on_clusters(4)
 async def test_cluster_gets_its_share_once_it_answers_or_the_others_have_no_pods(world):
     world.unprobed.add("c1")
@@ -106,6 +106,7 @@ async def test_cluster_gets_its_share_once_it_answers_or_the_others_have_no_pods
     assert world.goes_to("web") == set(REMOTE)
 
 
+@pytest.mark.slow
 @on_clusters(4)
 async def test_slow_path_does_not_count_as_unanswered(world):
     world.round_trip = lambda _, cluster: 1.8 if cluster == "c1" else 0.02
@@ -116,6 +117,7 @@ async def test_slow_path_does_not_count_as_unanswered(world):
         assert not any(one.unanswered for one in world[HOME].failover.prober.paths.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unrouted", [(), ("c1",)])
 @on_clusters(4)
 async def test_new_leader_keeps_the_clusters_of_a_failover(world, unrouted):
@@ -144,6 +146,7 @@ async def test_cluster_that_joins_during_an_outage_avoids_the_dead_region(world,
     assert world.goes_to("web") == {"c1"}
 
 
+@pytest.mark.slow
 @on_clusters(4, relays=True)
 async def test_cluster_whose_agent_was_never_heard_stays_in_use_if_its_pods_answer(world):
     world.deploy("web", REMOTE, {"failover": "c1,*"})
@@ -153,7 +156,8 @@ async def test_cluster_whose_agent_was_never_heard_stays_in_use_if_its_pods_answ
     assert world.goes_to("web") == {"c1"}
 
 
-@pytest.mark.parametrize("link", slow_after_first(["direct", "relayed"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("link", ["direct", "relayed"])
 @on_clusters(4, relays=True)
 async def test_heard_agent_that_goes_silent_moves_no_traffic_where_probes_are_blocked(world, link):
     world.settings["stale"] = KEEP
@@ -167,9 +171,10 @@ async def test_heard_agent_that_goes_silent_moves_no_traffic_where_probes_are_bl
     assert await replace_leader(world) == {frozenset({"c1"})}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
-    slow_after_first([partial(replace, heard=None), lambda _: Checkpoint()]),
+    [partial(replace, heard=None), lambda _: Checkpoint()],
     ids=["older", "lost"],
 )
 @on_clusters(4, relays=True)

@@ -48,6 +48,7 @@ async def test_a_refused_cluster_gets_no_traffic_even_as_a_last_resort(tmp_path,
         assert clusters_in_use(agents) == {"west", "north"}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_cluster_returns_once_it_signs_with_a_new_key(tmp_path):
     async with on_api_servers(tmp_path) as agents:
@@ -60,7 +61,8 @@ async def test_a_cluster_returns_once_it_signs_with_a_new_key(tmp_path):
         assert clusters_in_use(agents) == {"west", "north"}
 
 
-@pytest.mark.parametrize("journal", slow_after_first(["kept", "lost"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("journal", ["kept", "lost"])
 @pytest.mark.parametrize("north", ["running", "stopped"])
 @in_virtual_time
 async def test_refusing_a_key_after_its_renewal_moves_no_traffic(tmp_path, journal, north):

@@ -7,12 +7,10 @@ import pytest
 from testbed.virtual.virtual_loop import in_virtual_time
 from testbed.world.kubernetes import KubeProxy
 from tests.integration.client_view import cluster_at, clusters_in_use, follow, on_api_servers
-from tests.support.slow_cases import slow_after_first
 
 
-@pytest.mark.parametrize(
-    "others", slow_after_first([[], ["web"]]), ids=["alone", "beside a working service"]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("others", [[], ["web"]], ids=["alone", "beside a working service"])
 @in_virtual_time
 async def test_clients_use_the_cluster_that_accepts_until_the_port_is_corrected(tmp_path, others):
     async with on_api_servers(tmp_path) as agents:
@@ -31,6 +29,7 @@ async def test_clients_use_the_cluster_that_accepts_until_the_port_is_corrected(
         assert clusters_in_use(agents) == {"west", "north"}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_doctor_names_the_refusing_cluster(tmp_path, capsys):
     async with on_api_servers(tmp_path, capsys) as agents:
@@ -46,6 +45,7 @@ async def test_doctor_names_the_refusing_cluster(tmp_path, capsys):
             assert "cannot fail over alone" not in text
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_policy_that_rejects_probes_in_every_cluster_moves_nothing(tmp_path):
     async with on_api_servers(tmp_path) as agents:
@@ -84,6 +84,7 @@ async def test_a_refused_side_port_moves_no_clients_of_an_unprobed_port(tmp_path
         assert {cluster_at(agents, address) for address, _ in backends} == {"west", "north"}
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_refused_side_port_moves_no_clients_of_mysql(tmp_path):
     ports = ["db/TCP", "metrics/TCP"]

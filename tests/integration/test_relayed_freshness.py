@@ -4,6 +4,7 @@ import pytest
 
 from testbed.virtual.agent_harness import AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
+from tests.support.slow_cases import slow_after_first
 
 RENEWAL = 11
 """A relay's newest copy is at most this many seconds older than its last contact."""
@@ -14,7 +15,9 @@ async def tundra_at_fjord(agents):
     return next(row for row in rows if row["cluster"] == "tundra")
 
 
-@pytest.mark.parametrize(("silence", "state"), [(5, "fresh"), (26, "lagging"), (90, "lagging")])
+@pytest.mark.parametrize(
+    ("silence", "state"), slow_after_first([(5, "fresh"), (26, "lagging"), (90, "lagging")])
+)
 @in_virtual_time
 async def test_a_new_agent_counts_the_silence_from_before_its_start(tmp_path, silence, state):
     async with AgentHarness(tmp_path) as agents:
@@ -46,6 +49,7 @@ async def test_an_old_copy_that_arrives_after_a_partition_is_not_fresh(tmp_path)
         assert row["staleness_seconds"] >= 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("behind", "at_first"), [(0, "fresh"), (-100, "fresh"), (100, "lagging")])
 @in_virtual_time
 async def test_a_live_cluster_behind_a_relay_becomes_fresh_with_any_clock(

@@ -62,6 +62,7 @@ async def objection(mesh, script, alter=lambda _: None):
     return result.stderr
 
 
+@pytest.mark.slow
 async def test_each_incomplete_step_fails_its_check_and_blocks_the_next(mesh, new):
     old, (reissue, remove) = mesh.authority, GUARDED_STEPS
     for step, scripts in (

@@ -19,7 +19,7 @@ from replicator.gossip.origins.decisions import (
 from testbed.world.clusterset import HOME
 from testbed.world.kubernetes import NAMESPACE
 from tests.support.clustersets import declare_admin_port, on_clusters, states
-from tests.support.slow_cases import slow_after_first, slow_except_every
+from tests.support.slow_cases import slow_after_first
 from tests.support.work import own_calls
 
 
@@ -461,6 +461,7 @@ async def change_leader(world):
     await world.begin([HOME], settle=45)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("target", "state"), [("admin", "not_ready"), (9090, "unserved")])
 @on_clusters(3)
 async def test_service_without_local_pods_pages_only_for_a_port_that_it_had(world, target, state):
@@ -474,6 +475,7 @@ async def test_service_without_local_pods_pages_only_for_a_port_that_it_had(worl
     assert await states(world) == {(state, "shop/cart"): 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("loss", "state"),
     [
@@ -503,8 +505,7 @@ def deploy_refusing(world, pods, refusing, policy=None):
 
 @pytest.mark.parametrize(
     ("pods", "refusing", "operation"),
-    slow_except_every(
-        3,
+    slow_after_first(
         [
             ({HOME: 2}, [HOME], lambda _: None),
             ({"c1": 2}, ["c1"], lambda _: None),
@@ -525,15 +526,14 @@ async def test_pods_that_have_refused_every_probe_only_warn(world, pods, refusin
     assert await states(world) == {("unproven", "shop/cart"): 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pods", "loss"),
-    slow_after_first(
-        [
-            ({HOME: 1}, lambda world: make_unready(world, HOME, "cart")),
-            ({"c1": 2}, lambda world: make_unready(world, "c1", "cart")),
-            ({"c1": 2}, lambda world: world.darken("c1")),
-        ]
-    ),
+    [
+        ({HOME: 1}, lambda world: make_unready(world, HOME, "cart")),
+        ({"c1": 2}, lambda world: make_unready(world, "c1", "cart")),
+        ({"c1": 2}, lambda world: world.darken("c1")),
+    ],
     ids=["unready local pods", "unready remote pods", "dark"],
 )
 @on_clusters(3)
@@ -547,6 +547,7 @@ async def test_failover_to_pods_that_refuse_pages_through_a_leader_change(world,
     assert await states(world) == {("unserved", "shop/cart"): 1}
 
 
+@pytest.mark.slow
 @on_clusters(3)
 async def test_a_drain_applies_although_the_backup_refuses_probes_and_then_pages(world):
     deploy_refusing(world, {"c1": 2, "c2": 2}, ["c2"], {"failover": "c1,c2"})
@@ -557,7 +558,8 @@ async def test_a_drain_applies_although_the_backup_refuses_probes_and_then_pages
     assert await states(world) == {("unserved", "shop/cart"): 1}
 
 
-@pytest.mark.parametrize("first", slow_after_first([HOME, "c1"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("first", [HOME, "c1"])
 @on_clusters(3)
 async def test_failover_from_deleted_pods_to_pods_that_refuse_keeps_paging(world, first):
     deploy_refusing(world, {first: 2, "c2": 2}, ["c2"], {"failover": "c1,c2"})
@@ -600,6 +602,7 @@ async def test_wrong_target_port_of_a_service_that_worked_pages_through_a_leader
     assert await states(world) == {("unserved", "shop/cart"): 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seconds", "state"), [(280, "last_resort"), (320, "unproven")])
 @on_clusters(2)
 async def test_pods_that_refuse_after_five_minutes_at_zero_only_warn(world, seconds, state):
@@ -615,7 +618,7 @@ async def test_pods_that_refuse_after_five_minutes_at_zero_only_warn(world, seco
 
 @pytest.mark.parametrize(
     ("declared_in", "expected"),
-    [([HOME, "c1"], {("not_ready", "shop/cart"): 1}), (["c1"], {})],
+    slow_after_first([([HOME, "c1"], {("not_ready", "shop/cart"): 1}), (["c1"], {})]),
     ids=["declared for the clients", "declared only beside the pods"],
 )
 @on_clusters(2)
@@ -655,7 +658,8 @@ async def faulty_routes(world):
     return counted, sum(group["services"]["count"] for group in affected)
 
 
-@pytest.mark.parametrize("policy", slow_after_first(["keep", "withdraw"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("policy", ["keep", "withdraw"])
 @on_clusters(2)
 async def test_import_without_its_namespace_counts_only_once_it_has_xds_clients(world, policy):
     world.settings = {"stale": {"policy": policy}}
@@ -670,7 +674,9 @@ async def test_import_without_its_namespace_counts_only_once_it_has_xds_clients(
     assert await faulty_routes(world) == (1, 1)
 
 
-@pytest.mark.parametrize(("has_worked", "state"), [(False, "unproven"), (True, "unserved")])
+@pytest.mark.parametrize(
+    ("has_worked", "state"), slow_after_first([(False, "unproven"), (True, "unserved")])
+)
 @on_clusters(2)
 async def test_xds_clients_of_refusing_pods_page_only_if_the_service_worked(
     world, has_worked, state
@@ -736,6 +742,7 @@ async def test_only_service_of_a_cluster_that_refuses_pages_only_after_a_loss(
     assert await states(world) == {(state, "shop/cart"): 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("dead_in", "state"), [(["c1"], "no_backup"), (["c1", "c2"], "not_ready")])
 @on_clusters(3)
 async def test_dead_port_is_not_ready_only_if_no_cluster_in_use_serves_it(world, dead_in, state):

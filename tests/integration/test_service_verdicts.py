@@ -3,6 +3,7 @@
 import asyncio
 from random import Random
 
+import pytest
 import yaml
 
 from clusters.model import ServiceKey
@@ -96,6 +97,7 @@ async def test_impact_names_a_service_that_never_accepted_a_probe_where_it_would
         assert "Probes from fjord to shop/pay in mesa fail" in drain.out
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_heavy_packet_loss_moves_traffic_and_is_named_until_it_ends(tmp_path, capsys):
     rng = Random(0)

@@ -15,7 +15,7 @@ from tests.integration.client_view import (
     on_api_servers,
     ready_in_files,
 )
-from tests.support.slow_cases import slow_after_first, slow_except_every
+from tests.support.slow_cases import slow_after_first
 
 NAMES = "fjord", "east", "west"
 GLOBAL = {"replicator.dev/global": "true"}
@@ -119,6 +119,7 @@ async def test_an_old_primary_that_returns_ready_gets_no_writes(tmp_path, option
         assert seen == [EAST, NOBODY, WEST, NOBODY, WEST]
 
 
+@pytest.mark.slow
 @CASES
 @in_virtual_time
 async def test_clients_follow_a_primary_that_moves_while_its_agent_is_down(tmp_path, options):
@@ -155,6 +156,7 @@ async def test_a_replica_gets_no_writes_in_a_switchover_a_drain_or_an_outage(
         assert without_gaps(seen) == [EAST, WEST]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_clients_return_from_a_young_replica_after_a_local_switchover(tmp_path):
     async with database(tmp_path, basis="selector") as (db, seen):
@@ -259,7 +261,9 @@ def publish(agents, cluster, *, ready, claim="true"):
     path.write_text(yaml.safe_dump_all([service, endpoints]))
 
 
-@pytest.mark.parametrize("target", [{}, {"mode": "none", "path": None}], ids=["files", "discovery"])
+@pytest.mark.parametrize(
+    "target", slow_after_first([{}, {"mode": "none", "path": None}]), ids=["files", "discovery"]
+)
 @in_virtual_time
 async def test_the_writer_is_remembered_without_an_api_server(tmp_path, capsys, target):
     async def discovered():
@@ -286,7 +290,8 @@ async def test_the_writer_is_remembered_without_an_api_server(tmp_path, capsys, 
         assert ready_in_files(agents) == (NOBODY if target else WEST)
 
 
-@pytest.mark.parametrize("claim", slow_after_first(["false", "east"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("claim", ["false", "east"])
 @in_virtual_time
 async def test_the_files_follow_a_change_of_the_local_annotation(tmp_path, claim):
     async with AgentHarness(tmp_path, NAMES[:2]) as agents:
@@ -332,6 +337,7 @@ async def test_reports_name_the_writer_and_a_lasting_second_one(tmp_path, capsys
         assert (status, f"set the annotation {WRITER} to west" in text) == (1, True), text
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_clients_return_from_a_young_replica_once_the_writers_agent_is_heard(tmp_path):
     async with database(tmp_path) as (db, _):
@@ -356,7 +362,8 @@ async def test_a_forgotten_writer_gives_way_to_the_only_other_primary(tmp_path):
         assert db.in_use() == WEST
 
 
-@pytest.mark.parametrize("new_leader", slow_after_first([False, True]))
+@pytest.mark.slow
+@pytest.mark.parametrize("new_leader", [False, True])
 @in_virtual_time
 async def test_clients_reach_the_only_ready_pod_although_it_was_ready_at_first_sight(
     tmp_path, new_leader
@@ -395,16 +402,14 @@ async def test_a_ready_replica_gets_no_writes_unless_an_election_is_declared_and
         assert without_gaps(seen) == [EAST]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pod_name", "expected"),
-    slow_except_every(
-        2,
-        [
-            ("cart-7d9f8c6b5-x2x4q", EAST | WEST),
-            ("cart-7d9f8c6b5-24567", EAST | WEST),
-            ("cart-12", EAST),
-        ],
-    ),
+    [
+        ("cart-7d9f8c6b5-x2x4q", EAST | WEST),
+        ("cart-7d9f8c6b5-24567", EAST | WEST),
+        ("cart-12", EAST),
+    ],
 )
 @in_virtual_time
 async def test_a_repaired_pod_is_used_at_once_unless_it_has_an_ordinal(
@@ -459,6 +464,7 @@ async def test_clients_return_from_a_ready_replica_under_a_new_leader(tmp_path, 
         assert without_gaps(seen) == [EAST, WEST, EAST]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_an_old_valkey_primary_that_returns_gets_no_writes(tmp_path):
     async with on_api_servers(tmp_path, names=NAMES) as agents:

@@ -22,6 +22,7 @@ def deploy_cart(agents, *clusters, **options):
         agents.deploy(cluster, **options)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_clients_leave_a_stale_cluster_that_is_not_probed_and_return_with_its_agent(tmp_path):
     async with on_api_servers(tmp_path) as agents:
@@ -66,6 +67,7 @@ async def test_a_stale_cluster_stays_in_use_without_a_working_backup(tmp_path, c
         assert clusters_in_use(agents) == {"west"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("pods", "expected"), [(1, {"west", "north"}), (12, {"north"})])
 @in_virtual_time
 async def test_a_stale_cluster_that_has_lost_a_pod_is_left_only_if_the_rest_has_room(
@@ -82,6 +84,7 @@ async def test_a_stale_cluster_that_has_lost_a_pod_is_left_only_if_the_rest_has_
         assert ready_in_files(agents) == expected
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_stale_cluster_is_not_exchanged_for_one_that_loses_packets(tmp_path):
     async with AgentHarness(tmp_path, NAMES, probes=True) as agents:
@@ -95,7 +98,8 @@ async def test_a_stale_cluster_is_not_exchanged_for_one_that_loses_packets(tmp_p
         assert ready_in_files(agents) == {"west"}
 
 
-@pytest.mark.parametrize("fault", slow_after_first(["links", "agents"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["links", "agents"])
 @in_virtual_time
 async def test_no_capacity_is_lost_if_all_peers_go_silent_and_their_pods_answer(tmp_path, fault):
     async with AgentHarness(tmp_path, NAMES, probes=True) as agents:
@@ -142,7 +146,7 @@ def publish(agents, cluster, service, port=8080):
 
 @pytest.mark.parametrize(
     ("when", "port"),
-    [("after", 8080), ("after", 30001), ("before", 8080)],
+    slow_after_first([("after", 8080), ("after", 30001), ("before", 8080)]),
     ids=["a second name is added", "another node port", "one database under two names"],
 )
 @in_virtual_time

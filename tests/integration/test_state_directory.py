@@ -112,6 +112,7 @@ async def test_full_disks_everywhere_keep_links_and_traffic_and_failover(tmp_pat
         await agents.until(lambda: in_use(agents) == {"sin"}, 10)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_withheld_heartbeats_are_no_witness_of_an_outage_but_silence_is(tmp_path, capsys):
     async with AgentHarness(tmp_path, PAIR, capsys, probes=True) as agents:
@@ -142,7 +143,7 @@ async def test_a_peer_that_restarts_meanwhile_sees_that_a_cluster_cannot_publish
 
 @pytest.mark.parametrize(
     ("full", "written"),
-    [("iad", ["fra"]), ("iad sin", ["fra", "iad"]), ("fra iad", ["fra", "iad"])],
+    slow_after_first([("iad", ["fra"]), ("iad sin", ["fra", "iad"]), ("fra iad", ["fra", "iad"])]),
 )
 @in_virtual_time
 async def test_withdraw_deletes_no_slices_if_disks_fill_together(tmp_path, capsys, full, written):

@@ -14,7 +14,6 @@ from replicator.gossip.origins.decisions import FORGOTTEN, MEMBER, Subject, desc
 from testbed.virtual.agent_harness import WITH_STANDBY, AgentHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.support.decisions import decision
-from tests.support.slow_cases import slow_after_first
 
 A, B = "10.20.1.4", "10.20.1.5"
 M, N = "10.40.1.4", "10.40.1.5"
@@ -140,7 +139,8 @@ async def test_a_deposed_leader_that_resumes_exits_without_writing(
         )
 
 
-@pytest.mark.parametrize("newest_first", slow_after_first([False, True]))
+@pytest.mark.slow
+@pytest.mark.parametrize("newest_first", [False, True])
 @in_virtual_time
 async def test_an_agent_paused_for_minutes_does_not_mark_its_peers_stale(
     tmp_path: Path, *, newest_first: bool

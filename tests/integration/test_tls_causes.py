@@ -15,16 +15,14 @@ from tests.integration.balancers import (
 )
 from tests.integration.diagnoses import first_entries
 from tests.support import certificates
-from tests.support.slow_cases import slow_except_every
+from tests.support.slow_cases import slow_after_first
 
 PAIR = ("fjord", "mesa")
 
 
 @pytest.mark.parametrize(
     "kind",
-    slow_except_every(
-        3, ["other CA", "trusted CA", "agent's certificate", "TLS 1.2", "plain HTTP"]
-    ),
+    slow_after_first(["other CA", "trusted CA", "agent's certificate", "TLS 1.2", "plain HTTP"]),
 )
 async def test_balancers_before_all_peers_are_named_with_passthrough(mesh, kind):
     with ExitStack() as stack:
@@ -37,6 +35,7 @@ async def test_balancers_before_all_peers_are_named_with_passthrough(mesh, kind)
     await bypass_balancers(mesh)
 
 
+@pytest.mark.slow
 async def test_a_balancer_before_one_peer_is_blamed_on_that_peer(mesh):
     mesh.undialled = {("tundra", name) for name in PAIR}
     with ExitStack() as stack:

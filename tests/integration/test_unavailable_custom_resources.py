@@ -129,6 +129,7 @@ async def test_a_new_agent_fails_over_and_changes_no_import(folder, kinds, fault
         assert agents["fjord"].views.health.ready()[0]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_new_agent_without_a_journal_tells_peers_if_nothing_was_exported(folder):
     async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:
@@ -140,7 +141,9 @@ async def test_a_new_agent_without_a_journal_tells_peers_if_nothing_was_exported
         assert await tells_peers(agents)
 
 
-@pytest.mark.parametrize("kinds", ["ServiceExport", "ServiceExport ServiceImport"])
+@pytest.mark.parametrize(
+    "kinds", slow_after_first(["ServiceExport", "ServiceExport ServiceImport"])
+)
 @in_virtual_time
 async def test_a_new_agent_withdraws_no_export_whose_import_is_another_controllers(folder, kinds):
     async with ApiServerHarness(folder, ("fjord", "mesa")) as agents:
@@ -173,8 +176,9 @@ def ledger_backends(agents):
     return {address for address, _ in proxy.backends(name, "IPv4", "http")}
 
 
-@pytest.mark.parametrize("seconds", slow_after_first([8, 700]))
-@pytest.mark.parametrize("has_global_service", slow_after_first([False, True]))
+@pytest.mark.slow
+@pytest.mark.parametrize("seconds", [8, 700])
+@pytest.mark.parametrize("has_global_service", [False, True])
 @in_virtual_time
 async def test_dead_pods_of_an_import_stay_off_when_the_resource_is_served_again(
     folder, seconds, has_global_service
@@ -196,6 +200,7 @@ async def test_dead_pods_of_an_import_stay_off_when_the_resource_is_served_again
         await agents.until(lambda: ledger_backends(agents) == {dead, working}, 400)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_new_agent_still_leaves_a_dark_cluster_and_returns_to_it(folder):
     async with ApiServerHarness(folder) as agents:

@@ -8,6 +8,7 @@ from testbed.virtual.api_server_harness import ApiServerHarness
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.clustersets import as_operator
 from tests.integration.drain_fixtures import with_backend, with_selector
+from tests.support.slow_cases import slow_after_first
 
 pytestmark = pytest.mark.extended
 NAMES = "fjord", "mesa", "tundra"
@@ -54,7 +55,7 @@ async def test_an_agent_that_is_still_loading_does_not_confirm_an_evacuation(
         assert (await evacuation_notice(agents)).endswith("whether clients in mesa moved")
 
 
-@pytest.mark.parametrize("option", ["--dry-run", "--wait", "--for=1h"])
+@pytest.mark.parametrize("option", slow_after_first(["--dry-run", "--wait", "--for=1h"]))
 @in_virtual_time
 async def test_a_plain_drain_names_the_local_clients_and_the_step_that_moves_each(
     tmp_path, capsys, monkeypatch, option
@@ -121,6 +122,7 @@ async def test_a_second_drain_keeps_the_time_at_which_the_traffic_moved(
         assert await since() == pytest.approx(moved, abs=10**9, rel=0)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_doctor_names_stopped_local_pods_beside_their_lost_backup(tmp_path, capsys):
     async with ApiServerHarness(tmp_path, NAMES[:2], capsys) as agents:

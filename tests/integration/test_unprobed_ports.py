@@ -92,6 +92,7 @@ async def test_clients_leave_a_silent_cluster_only_if_its_host_refuses(
         assert clusters_in_use(agents, imported=True) == {"fjord"} | expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("dead", "expected"), [("n1", set()), ("n3", set()), ("n4", {"west"})])
 @in_virtual_time
 async def test_clients_leave_a_silent_cluster_if_a_neighbour_of_any_of_their_pods_dies(

@@ -267,7 +267,8 @@ async def test_a_missing_backend_is_named(folder, capsys):
         await check_repaired(agents)
 
 
-@pytest.mark.parametrize("rejected", slow_after_first(["slices", "Service"]))
+@pytest.mark.slow
+@pytest.mark.parametrize("rejected", ["slices", "Service"])
 @in_virtual_time
 async def test_rejected_writes_are_named_only_for_the_service_that_needs_them(
     folder, capsys, rejected
@@ -300,6 +301,7 @@ async def test_a_missing_service_export_is_named(folder, capsys):
         await check_repaired(agents, imported=True)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_an_export_whose_port_loses_a_conflict_is_named(folder, capsys):
     async with cart_in_mesa(folder, capsys) as agents:
@@ -389,6 +391,7 @@ async def test_a_spoke_says_what_it_cannot_ask_and_the_hub_names_the_cause(folde
         assert "in mesa has ready pods but is not exported" in at_hub.out.splitlines()[0]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_fault_comes_before_unready_pods_and_those_before_an_idle_service(folder, capsys):
     async with cart_in_mesa(folder, capsys) as agents:

@@ -1,9 +1,12 @@
 """A weight lowers a cluster's share, so it turns no pod off in a cluster that serves alone."""
 
+import pytest
+
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.integration.client_view import addresses_in_use, on_api_servers, run_pods
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_all_pods_of_a_weighted_cluster_serve_while_the_only_other_one_is_dark(tmp_path):
     async with on_api_servers(tmp_path) as agents:

@@ -196,7 +196,7 @@ def test_one_changed_endpoint_in_thirteen_slices_costs_one_write() -> None:
     assert server.sync({"mesa": many_endpoints}) == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.covers("EC34")
 def test_a_rolling_restart_never_repacks_unrelated_slices() -> None:
     server = SliceStore()

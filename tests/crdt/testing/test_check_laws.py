@@ -108,7 +108,7 @@ def test_the_convergence_machine_finds_a_write_that_a_later_merge_undoes() -> No
         run_state_machine_as_test(machine, settings=few)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_default_budget_finds_that_reusing_a_stamp_breaks_commutativity() -> None:
     def put(cells: Cells, at: At, key: str, value: str) -> Cells:
         own = max((time for time, writer, _ in cells.values() if writer == at.replica), default=0)

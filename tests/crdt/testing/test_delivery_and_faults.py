@@ -42,6 +42,7 @@ from testbed.specimens.deep_messages import (
     short_memory,
 )
 from testbed.specimens.deep_states import reused_dots
+from tests.support.slow_cases import slow_after_first
 
 SOME = Budget(examples=60)
 
@@ -101,11 +102,13 @@ def test_a_divergence_of_operations_has_a_short_report_that_replays():
 @pytest.mark.extended
 @pytest.mark.parametrize(
     ("subject", "weakest"),
-    [
-        (overtaking_remove(), ("causal", True)),
-        (replace(short_memory(), effect=lambda held, one: [*held, one]), ("any", False)),
-        (context_without_gaps(bug=False), ("any", True)),
-    ],
+    slow_after_first(
+        [
+            (overtaking_remove(), ("causal", True)),
+            (replace(short_memory(), effect=lambda held, one: [*held, one]), ("any", False)),
+            (context_without_gaps(bug=False), ("any", True)),
+        ]
+    ),
     ids=["causal", "exactly once", "any"],
 )
 def test_weakest_delivery_returns_the_weakest_guarantee_under_which_a_type_converges(

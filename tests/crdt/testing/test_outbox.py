@@ -155,6 +155,7 @@ def test_a_weaker_delivery_applies_to_replies_too(options):
         check_laws(acknowledging(**options), Schedule(3, events))
 
 
+@pytest.mark.slow
 def test_the_search_lets_a_reply_arrive_before_the_next_operation_of_its_receiver():
     def write(node, at, element):
         assert not (node.dropped and node.log == ["drop"])

@@ -15,6 +15,7 @@ from tests.integration.containment.stages import (
     ROUTING,
     cases,
 )
+from tests.support.slow_cases import slow_after_first
 
 pytestmark = pytest.mark.defects
 EXPORT, ROUTE = (
@@ -62,7 +63,7 @@ def test_an_import_outlasts_new_leaders_that_cannot_export_it_until_it_is_delete
     play(story, tmp_path)
 
 
-@pytest.mark.parametrize(("limit", "ready"), [(3, False), (4, True)])
+@pytest.mark.parametrize(("limit", "ready"), slow_after_first([(3, False), (4, True)]))
 def test_a_leader_that_cannot_name_all_unreadable_services_publishes_nothing(
     limit, ready, monkeypatch, tmp_path
 ):
@@ -81,10 +82,12 @@ def test_a_leader_that_cannot_name_all_unreadable_services_publishes_nothing(
 
 @pytest.mark.parametrize(
     ("stage", "error", "expected"),
-    [
-        ("replicator.gossip.origins.own_origin:OwnOrigin._stamp", ValueError, FatalError),
-        (ROUTE, MemoryError, MemoryError),
-    ],
+    slow_after_first(
+        [
+            ("replicator.gossip.origins.own_origin:OwnOrigin._stamp", ValueError, FatalError),
+            (ROUTE, MemoryError, MemoryError),
+        ]
+    ),
 )
 def test_an_agent_ends_if_its_state_may_be_half_changed(
     stage, error, expected, monkeypatch, tmp_path

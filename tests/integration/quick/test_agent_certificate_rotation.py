@@ -107,7 +107,7 @@ async def test_rotating_leaf_intermediate_and_root_loses_no_endpoint(
     assert {tls_agents[cluster].agent.replica.own.epoch for cluster in CLUSTERS} == {1}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.linux("listening on a reserved port")
 async def test_ten_spire_key_rotations_and_a_restart_lose_no_endpoint(
     tls_agents: TlsAgentHarness,

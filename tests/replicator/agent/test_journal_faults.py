@@ -17,6 +17,7 @@ from replicator.agent.storage.database import explain
 from replicator.agent.storage.journal import Journal, StoredBatch
 from replicator.errors import JournalError
 from replicator.gossip.replication.effects import Store
+from tests.support.slow_cases import slow_after_first
 
 NOBODY = 65_534
 
@@ -76,7 +77,7 @@ async def test_a_truncated_journal_is_rejected_and_not_modified(
 
 @pytest.mark.extended
 @pytest.mark.covers("P29")
-@pytest.mark.parametrize("name", ["own.db", "remote.db"])
+@pytest.mark.parametrize("name", slow_after_first(["own.db", "remote.db"]))
 async def test_a_flipped_bit_in_a_journal_file_is_detected_or_changes_no_loaded_data(
     tmp_path: Path, name: str
 ) -> None:
@@ -324,7 +325,7 @@ async def test_a_second_agent_is_rejected_with_the_pid_of_the_first(tmp_path: Pa
     assert await read_all(tmp_path) == ((None, []), None)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_the_wal_stays_under_24_mib_during_repeated_writes_and_is_removed_on_close(
     tmp_path: Path,
 ) -> None:
@@ -397,7 +398,7 @@ asyncio.run(main(Path(sys.argv[1])))
 """
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_large_change_needs_no_temporary_directory(tmp_path):
     scratch = tmp_path / "scratch"
     scratch.mkdir()

@@ -333,7 +333,7 @@ async def stuck():
     running.cancel()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_links_wait_for_a_slow_write_and_nothing_is_rewritten(stuck):
     stuck.change(BACKLOG)
     room = asyncio.create_task(stuck.recorder.room())

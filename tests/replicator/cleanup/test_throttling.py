@@ -9,6 +9,7 @@ from clusters.kubernetes.api_errors import ApiStatus
 from clusters.kubernetes.client import ApiRefusedError
 from replicator.cleanup.__main__ import report
 from testbed.virtual.virtual_loop import in_virtual_time
+from tests.support.slow_cases import slow_after_first
 
 from .fake_api import Api
 
@@ -60,7 +61,7 @@ async def test_a_server_with_one_seat_is_not_flooded(retry_after):
     assert len(api.rejected_at) < (500 if retry_after else 2500)
 
 
-@pytest.mark.parametrize(("share", "seconds"), [(0.1, 17), (0.3, 46), (0.5, 150)])
+@pytest.mark.parametrize(("share", "seconds"), slow_after_first([(0.1, 17), (0.3, 46), (0.5, 150)]))
 @in_virtual_time
 async def test_rejections_that_others_cause_slow_the_clean_up_little(share, seconds):
     api = BusyApi()

@@ -49,7 +49,7 @@ def test_aliases_of_a_long_string_are_refused(tmp_path):
     assert (done.returncode, "aliases expand" in done.stderr) == (2, True), done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_each_warning_has_its_own_line_number(tmp_path):
     items = [slice_of(f"cart-{number}") for number in range(20)]
     for number, item in enumerate(items):

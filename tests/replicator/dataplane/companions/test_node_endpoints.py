@@ -161,7 +161,7 @@ def calls_for_one_changed_pod(count):
     return len(calls)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_one_changed_pod_of_5000_takes_no_more_calls_than_one_of_500():
     calls_for_one_changed_pod(100)  # fills caches
     assert calls_for_one_changed_pod(5000) <= calls_for_one_changed_pod(500)

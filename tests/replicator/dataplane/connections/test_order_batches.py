@@ -95,7 +95,7 @@ async def _writes_beyond_the_first_orders(services, seconds_each):
     return east.config_map.writes - before
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_four_times_the_services_at_the_same_pace_need_no_more_writes():
     few, many = [await _writes_beyond_the_first_orders(size, 0.008) for size in (50, 200)]
     assert many <= few

@@ -25,6 +25,7 @@ from tests.replicator.dataplane.node_agent.example_orders import (
     OUTAGE,
     PLANNED,
 )
+from tests.support.slow_cases import slow_after_first
 
 RECORDED = Path(__file__).parents[3] / "data" / "orders"
 WITH_DIRECT = Document(
@@ -92,7 +93,7 @@ def shortest_orders():
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("make", [incompressible_orders, shortest_orders])
+@pytest.mark.parametrize("make", slow_after_first([incompressible_orders, shortest_orders]))
 def test_orders_beyond_the_size_limits_are_left_out_and_the_first_stay_readable(make):
     orders = tuple(make())
     entries, left_out = encode_fitting(Document(NOW, orders))

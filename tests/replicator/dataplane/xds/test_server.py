@@ -268,7 +268,7 @@ async def test_an_unresponsive_client_is_disconnected(harness, monkeypatch, pods
     assert await client.call.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_clients_that_leave_during_updates_cause_no_traceback(harness):
     unhandled = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: unhandled.append(context))

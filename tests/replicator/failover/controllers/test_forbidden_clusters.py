@@ -137,7 +137,7 @@ def test_a_drain_with_last_lists_only_the_ready_members_of_a_database():
     assert conditions[member.address]["ready"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("hostname", ["{}" + "x" * 58, "shared"], ids=["own-names", "one-name"])
 def test_the_annotations_of_a_large_headless_import_stay_within_the_api_servers_limit(hostname):
     east = RoutingHarness()

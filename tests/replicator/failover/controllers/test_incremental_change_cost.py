@@ -131,12 +131,12 @@ def update_calls(count: int) -> int:
     return found
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_export_cost_of_one_change_does_not_grow_with_service_size() -> None:
     assert export_calls(LARGE) < MAX_GROWTH * export_calls(SMALL)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_planning_cost_of_one_change_does_not_grow_with_service_size() -> None:
     assert update_calls(LARGE) < MAX_GROWTH * update_calls(SMALL)
 

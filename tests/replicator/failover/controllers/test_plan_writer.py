@@ -295,7 +295,7 @@ async def test_a_large_service_is_written_completely_in_batches(harness):
         assert sorted(harness.written) == sorted(addresses)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_failed_batches_of_a_large_service_do_not_compound_its_backoff(
     harness: WriterHarness,
 ) -> None:

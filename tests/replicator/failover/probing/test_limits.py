@@ -134,7 +134,7 @@ async def test_reported_time_to_visit_every_endpoint_in_use_is_kept(max_rate, le
     assert leader.task.cancel()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @in_virtual_time
 async def test_open_sockets_are_bounded_whatever_the_rate():
     leader = Leader(5000, services=150)

@@ -21,7 +21,6 @@ from tests.support.probing import (
     pods,
     zones_of,
 )
-from tests.support.slow_cases import slow_after_first
 
 DETECTION_SECONDS = 5
 
@@ -93,8 +92,8 @@ def test_new_leader_sets_a_zone_aside_that_only_its_predecessor_reached(zones, s
     assert path.run(4).dead_zones == {"a"}
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize(("seed", "zones"), slow_after_first([(0, "ab"), (1, "abc")]))
+@pytest.mark.slow
+@pytest.mark.parametrize(("seed", "zones"), [(0, "ab"), (1, "abc")])
 def test_loss_restarts_and_stalls_for_thirty_minutes_give_no_verdict(seed, zones):
     published = services(3, zones)
     path = local(published, seed)

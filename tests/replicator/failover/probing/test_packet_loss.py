@@ -77,7 +77,8 @@ def test_warning_outlasts_the_chance_fluctuations_of_a_steady_loss(lost):
     assert loss(path.heal().run(30)) == Loss()
 
 
-@pytest.mark.parametrize("seed", slow_after_first(range(3)))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
 def test_heavy_loss_gives_no_verdict_on_pods_nodes_or_services(seed):
     path = SimulatedPath(services(6, size=2), probe_services=True, seed=seed).run(10)
     assert losing(path, 0.75, seed).run(90).ever_failing == set()

@@ -25,7 +25,7 @@ claims = st.builds(
 )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from([CART, VAULT]), claims), max_size=5))
 def test_endpoints_published_by_one_cluster_cannot_change_the_verdict_on_another(publications):
     @in_virtual_time

@@ -82,6 +82,7 @@ def test_doubled_recovery_delay_resets_after_a_period_without_outages():
     assert path.run(400).fail().run(15).heal().run(12).state == "reachable"
 
 
+@pytest.mark.slow
 @given(seeds, failures, st.sampled_from(["zone", "node"]))
 def test_dead_zone_or_node_does_not_make_the_cluster_unreachable(seed, result, domain):
     endpoints = pods(200, **{domain: "a"}) + pods(1, "10.2.0.", **{domain: "b"})
@@ -166,6 +167,7 @@ def test_rise_in_latency_is_not_an_outage():
     assert path.monitor.path.band == 4
 
 
+@pytest.mark.slow
 @given(st.lists(st.floats(0.034, 0.047), min_size=2, max_size=5))
 def test_latency_band_ignores_drift_around_a_boundary_and_short_spikes(rtts):
     path = SimulatedPath({CART: pods(1)}, rtt=rtts[0])
@@ -219,6 +221,7 @@ def test_new_leader_reports_a_cluster_unreachable_within_seconds_during_an_outag
     assert path.heal().run(12).state == "reachable"
 
 
+@pytest.mark.slow
 @given(seeds, st.sampled_from([24, 48]), st.integers(0, 47), st.floats(0.001, 0.15), failures)
 def test_default_deny_with_one_exception_is_not_an_outage(seed, number, index, rtt, result):
     services = many_services(number)
@@ -229,6 +232,7 @@ def test_default_deny_with_one_exception_is_not_an_outage(seed, number, index, r
     assert path.fail(result=result).run(3.5).state == "unreachable"
 
 
+@pytest.mark.slow
 @given(seeds, st.integers(0, 35), failures)
 def test_unreachable_cluster_recovers_when_any_one_service_answers(seed, index, result):
     path = SimulatedPath(many_services(36), seed=seed).run(10).fail(result=result).run(10)

@@ -9,7 +9,6 @@ from replicator.failover.probing.reachability import Result
 from replicator.failover.routing.model import Reachability, VerdictScope
 from tests.replicator.failover.probing.service_paths import aside, simulated
 from tests.support.probing import CART, SimulatedPath, pods
-from tests.support.slow_cases import slow_after_first
 
 
 def cut_off_among_dead(number, result, seed=0):
@@ -22,8 +21,8 @@ def cut_off_among_dead(number, result, seed=0):
     return path
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("seed", slow_after_first(range(4)))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("result", [Result.REFUSED, Result.TIMEOUT])
 def test_a_cluster_returns_within_30_seconds_through_a_pod_that_worked_before(result, seed):
     path = cut_off_among_dead(150, result, seed)

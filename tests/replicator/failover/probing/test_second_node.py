@@ -9,7 +9,6 @@ from replicator.failover.probing.second_opinion import MOST_REPEATS
 from replicator.failover.routing.model import VerdictScope
 from testbed.virtual.virtual_loop import in_virtual_time
 from tests.replicator.failover.probing.replicas import HANGS, Replicas, everywhere, losing
-from tests.support.slow_cases import slow_after_first
 
 pytestmark = pytest.mark.extended
 
@@ -39,7 +38,8 @@ async def test_loss_at_the_leader_alone_is_blamed_on_its_node():
     assert (replicas.ever_set_aside, replicas.most_loss) == (set(), 0)
 
 
-@pytest.mark.parametrize("seed", slow_after_first(range(3)))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
 @in_virtual_time
 async def test_loss_at_the_standby_does_not_add_to_a_mild_loss_on_the_path(seed):
     replicas = await Replicas().run(5)
@@ -146,6 +146,7 @@ async def test_loss_that_both_replicas_see_is_measured_and_not_blamed(percent, s
     assert not replicas.ever_blamed
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_brief_outages_that_end_before_each_repeat_are_not_blamed_on_the_leader():
     replicas = await Replicas().run(5)

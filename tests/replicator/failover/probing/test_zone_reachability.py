@@ -67,6 +67,7 @@ def test_zone_added_to_a_service_without_a_target_is_monitored():
     assert path.run(5).fail(in_zones("c")).run(DETECTION_SECONDS).dead_zones == {"c"}
 
 
+@pytest.mark.slow
 @given(seeds, zone_sets, st.floats(5, 7), st.booleans(), failures)
 def test_zone_tracking_does_not_delay_the_verdict_on_a_whole_cluster_outage(
     seed, zones, start, zone_first, result
@@ -115,6 +116,7 @@ def test_rolling_restart_gives_no_verdict(seed, size, lag, result):
     assert (path.states, path.zone_history) == (["reachable"], [])
 
 
+@pytest.mark.slow
 @given(seeds, st.floats(0, 1), st.floats(1, 20), failures)
 def test_policy_that_blocks_the_only_service_of_a_zone_gives_no_verdict(seed, skew, lasts, result):
     path = SimulatedPath({CART: spread("bc"), VAULT: spread("abc", net=2)}, seed=seed).run(10)
@@ -143,6 +145,7 @@ def test_zone_that_stays_dead_after_a_policy_is_lifted_is_detected():
     assert path.fail(in_zones("a")).run(26).zone_history == [{"a"}]
 
 
+@pytest.mark.slow
 @given(seeds, failures)
 def test_dead_node_in_a_working_zone_gives_no_verdict(seed, result):
     path = SimulatedPath({CART: spread(size=20)}, seed=seed).run(5)
@@ -239,6 +242,7 @@ def test_zones_tracked_per_cluster_are_capped_and_current_zones_replace_old_ones
     assert (len(zones), {name[0] for name in zones}) == (MOST_ZONES, {"3"})
 
 
+@pytest.mark.slow
 @given(seeds, st.integers(0, 35), st.integers(0, 1), failures)
 def test_zone_with_one_accepting_pod_does_not_become_unreachable(seed, service, pod, result):
     published = services(36, size=2)

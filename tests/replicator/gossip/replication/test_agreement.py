@@ -69,7 +69,7 @@ def session_with(node: Node, cluster: str) -> Session:
     return node.replica.sessions[node.session(cluster)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.covers("P63")
 def test_healthy_peers_under_churn_are_never_reported_as_differing_or_late() -> None:
     mesh = busy_world()
@@ -101,7 +101,7 @@ def test_idle_converged_peers_have_nothing_in_transit() -> None:
         assert agreement.in_transit(session, mesh.now) is None
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_peer_that_receives_no_transfers_is_late_after_five_seconds() -> None:
     mesh = busy_world()
     fjord = mesh["fjord"]

@@ -9,6 +9,7 @@ import pytest
 from clusters.model import ServiceKey
 from crdt import ZERO
 from tests.support.replica_mesh import ReplicaMesh
+from tests.support.slow_cases import slow_after_first
 
 SERVICES, EACH = 40, 5
 STATE = SERVICES * (EACH + 1)
@@ -94,7 +95,7 @@ def test_bootstrap_completes_while_churn_is_below_the_link_bandwidth(
 
 @pytest.mark.extended
 @pytest.mark.covers("P19")
-@pytest.mark.parametrize("rate", [45.0, 90.0])
+@pytest.mark.parametrize("rate", slow_after_first([45.0, 90.0]))
 def test_bootstrap_starved_by_churn_completes_once_the_churn_stops(
     rate: float,
 ) -> None:

@@ -484,7 +484,7 @@ def test_history_of_replaced_decisions_is_ordered_and_survives_a_restart() -> No
         settle(mesh)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_decision_history_drops_the_oldest_replaced_decisions_beyond_its_limit() -> None:
     node = started("fjord")["fjord"]
     made = [

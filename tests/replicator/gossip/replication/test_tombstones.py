@@ -96,7 +96,7 @@ def test_at_most_ten_thousand_tombstones_are_kept_for_a_lagging_member() -> None
     assert new_floor(elements, [at(9)], NOW) == 9
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.covers("P25")
 def test_tombstone_limit_of_a_large_origin_is_a_fifth_of_its_elements() -> None:
     live = 5 * (KEPT_ALWAYS + 10)

@@ -84,7 +84,7 @@ class CountingViews(FakeViews):
             yield item(f"10.20.{number >> 8}.{number & 255}", priority=0)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_large_concurrent_requests_yield_to_the_event_loop(
     http: aiohttp.ClientSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
